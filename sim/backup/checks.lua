@@ -219,6 +219,15 @@ function checks.load(pair, backup_ms)
   pair.loaded_ms = backup_ms
 end
 
+--- When `backup stop-writes` has succeeded, the repository restores the last write.
+---@param pair backup.Pair
+---@param stop_ms number  the time that it has printed
+function checks.stop(pair, stop_ms)
+  local world, last = pair.world, table.remove(checks.listed(pair))
+  world:check(stop_ms > pair.first.timeline[#pair.first.timeline].ms, 'stop-writes prints a time before the last write')
+  world:check(last and last.to_ms >= stop_ms, 'stop-writes succeeds, although the repository lacks writes')
+end
+
 --- After a switchover, the promoted cluster has every write that the first one has acknowledged.
 ---@param pair backup.Pair
 function checks.switchover(pair)

@@ -55,4 +55,8 @@ return {
     name = 'the barrier is rounded down', module = 'switchover',
     old = 'math.floor(highest / 1000) + 1', new = 'math.floor(highest / 1000)', shows_as = 'before the last write', seed = 25,
   },
+  {
+    name = 'a stop of writes relies on an earlier check of the files', module = 'repository.base',
+    old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 1, stress = 'damages',
+  },
 }

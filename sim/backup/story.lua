@@ -178,20 +178,37 @@ end
 
 -- ---- Promotions ----
 
---- Runs `restore --promote` until the cluster serves, and returns false if it is refused for good.
+--- Runs `restore --promote` until the cluster serves, and returns false and its last error if it is refused for good.
 ---@param pair backup.Pair
 ---@param given table
 ---@return boolean
+---@return string? refusal
 local function promote(pair, given)
-  local world, disk = pair.world, pair.standby.disk
+  local world, disk, p = pair.world, pair.standby.disk, nil
   given.action, given.promote = 'standby', ''
   for attempt = 1, 8 do
-    local code = start(pair, 'promote', pair.standby, given):join()
+    p = start(pair, 'promote', pair.standby, given)
+    local code = p:join()
     if code == 0 or not disk.is_standby and not pair.standby:find 'flotilla-standby' and disk.progress.state == '' then return true end
     if attempt == 3 then world.hostility, pair.services.standby = 0, false end
     world:sleep(world:span(500, 30000))
   end
-  return false
+  return false, p.error
+end
+
+--- Promotes the standby with the repository. If the command says so, lets `restore --follow` load a backup first.
+---@param pair backup.Pair
+---@return boolean
+local function promote_as_advised(pair)
+  local world, is_promoted, refusal = pair.world, promote(pair, {})
+  local backup_time = refusal and refusal:match 'the backup of (%S+) has more. Let `flotilla restore %-%-follow` load'
+  if not backup_time then return is_promoted end
+  local p = start(pair, 'standby', pair.standby, { action = 'standby', follow = '' })
+  world:wait(CATCH_UP_MS, function() return world:sleep(5000) or pair.standby.disk.progress.time_ms >= values.parse_time(backup_time) end)
+  p:terminate()
+  p:join()
+  world:count 'promotions after advice'
+  return (promote(pair, {}))
 end
 
 ---@param pair backup.Pair
@@ -210,7 +227,7 @@ local function fail_over(pair)
   checks.repository(pair)
   pair.storage.outage = not has_repository and world:pick { 'refused', 'hung' } or nil
   local since_ms = pair.reached_ms or 0
-  if has_repository and promote(pair, {}) then
+  if has_repository and promote_as_advised(pair) then
     for _, range in ipairs(pair.listed) do since_ms = range.from_ms <= since_ms and math.max(since_ms, range.to_ms) or since_ms end
     world:count 'promotions'
   else
@@ -241,7 +258,7 @@ local function switch_over(pair)
     end
   end
   world:check(time, 'the writes cannot be stopped')
-  world:check(values.parse_time(time) > first.timeline[#first.timeline].ms, 'stop-writes prints a time before the last write')
+  checks.stop(pair, assert(values.parse_time(time)))
   if world:chance(0.5) then lose_site(pair) end
   local is_promoted = promote(pair, { ['stopped-at'] = time, ['as-is'] = world:chance(0.3) and '' or nil })
   end_faults()

@@ -105,6 +105,15 @@ local function reap(f)
   end
 end
 
+--- Returns true if the writes are stopped, and the files were not checked since. `backup stop-writes` takes the next reports as proof
+--- that the repository has all writes, so they must wait for that check.
+---@param f repository.Follower
+---@return boolean
+function base.is_stop_unchecked(f)
+  local stop = f.report.status.writes_stopped
+  return stop ~= nil and stop ~= f.checked_stop
+end
+
 --- Sees to it that the changes follow a good backup with all namespaces, and sets `f.base`.
 ---@param f repository.Follower
 function base.keep(f)
@@ -115,14 +124,15 @@ function base.keep(f)
   if f.base then
     local unprotected = cli.quietly(unprotected_by, f.base)
     local is_outdated = table.remove(in_chain(f)) ~= f.base or unprotected ~= report.unprotected or may_close_gap
-    if is_outdated then f.check_at = math.min(f.check_at, f.retry_at) end
+    if is_outdated or base.is_stop_unchecked(f) then f.check_at = math.min(f.check_at, f.retry_at) end
   end
   if posix.now() < f.check_at then return end
   f.check_at = posix.now() + RETRY_MS
   f.retry_at = f.check_at
+  if base.is_stop_unchecked(f) then f.repo.reached = nil end -- so all folders are listed
   local backup = find(f)
   f.base, report.unprotected = backup, backup and unprotected_by(backup)
-  report.stamp = backup and report.stamp
+  report.stamp, f.checked_stop = backup and report.stamp, report.status.writes_stopped
   if backup and may_close_gap then report:close_gap(backup) end
   if backup and not report.unprotected then
     f.check_at, f.retry_at = posix.now() + CHECK_MS, 0

@@ -63,7 +63,8 @@ local ROLLED_BACK = 'the cluster cannot prove that it still has those before, as
 ---@field step number                  the most stamps that are fetched at once
 ---
 ---@field base repository.Backup?      the files lead from this good backup to the present
----@field child integer?               the process that makes one
+---@field checked_stop string?         the stop of writes that was in force at the last check of that
+---@field child integer?               the process that makes a backup
 ---@field seen_backup string?          the last good one that the cluster knew of at the last look
 ---
 ---@field changed_at number            this and the next are of posix.now()
@@ -483,7 +484,7 @@ local function do_round(f, ms)
   if cli.attempt(base.keep, f) == cli.INTERRUPTED then error { code = cli.INTERRUPTED } end
   own.progress:note(f.uploads.problem or problem or not f.base and 'the changes can be restored once a backup is made'
     or own.unprotected and 'the last backup lacks a namespace that was restored, so it makes a new one' or nil)
-  if f.base and f.uploaded and f.uploaded.to >= u64(f.base.stamp) then
+  if f.base and f.uploaded and f.uploaded.to >= u64(f.base.stamp) and not base.is_stop_unchecked(f) then
     own.stamp, own.reach_ms = f.uploaded.to, f.uploaded.to_ms
   end
   tolerate_outage(function() own:send() end)

@@ -64,6 +64,7 @@ end
 --- Takes what the repository has beyond the standby.
 ---@param s repository.Standby
 ---@param stop_ms number?
+---@return string? gap  that no backup closes
 local function take_the_rest(s, stop_ms)
   local state = s.token.state
   local gap = state.phase == 'following' and update.catch_up(s, true) or nil
@@ -85,8 +86,9 @@ local function take_the_rest(s, stop_ms)
     cli.warn('the changes end at %s, and a backup has more. To do without it, press Ctrl-C and give --as-is',
       native.print_time(state.done_ms))
     reload.run(s, later)
-    update.catch_up(s, true)
+    gap = update.catch_up(s, true)
   end
+  return gap
 end
 
 --- Refuses to promote the standby of a cluster that another one has replaced, or may have.
@@ -107,15 +109,19 @@ end
 ---@param s repository.Standby
 ---@param given repository.Given
 ---@param stop_ms number?
-local function check_complete(s, given, stop_ms)
+---@param gap string?
+local function check_complete(s, given, stop_ms, gap)
   local state, missing = s.token.state, s.replica:missing()
   local absent, resumed = missing or settings.lacking(s.replica.settings), resumed_ms(s, stop_ms)
   if token.obstacle_of(state) then
     cli.fail(native.FAILED, 'the standby has no whole moment, and needs %s from the repository: leave out --as-is',
       state.phase == 'loading' and 'a backup' or 'the rest')
   elseif stop_ms and not has_reached(s, stop_ms) then
-    cli.fail(cli.NO, 'the standby is at %s, and the writes were stopped at %s. Let `flotilla backup stop-writes` succeed and run this '
-      .. 'again, or leave out --stopped-at to do without the last writes', native.print_time(state.done_ms), native.print_time(stop_ms))
+    local advice = given['as-is'] and 'Leave out --as-is to take the rest from the repository'
+      or gap and 'Close the gap with `flotilla backup run` in the first cluster and run this again'
+      or 'Let `flotilla backup stop-writes` succeed and run this again'
+    cli.fail(cli.NO, 'the standby is at %s, and the writes were stopped at %s. %s, or leave out --stopped-at to do without the last writes',
+      native.print_time(state.done_ms), native.print_time(stop_ms), advice)
   elseif resumed then
     cli.fail(cli.NO, 'the first cluster has resumed its writes after that stop, by %s. Run `flotilla backup stop-writes` there again '
       .. 'and give its new time, or leave out --stopped-at to do without the last writes', native.print_time(resumed))
@@ -155,11 +161,9 @@ local function end_restore(s, given, state)
   update.open(s, true)
   state = s.token.state
   if state.phase ~= 'promoting' then
-    if s.repo then
-      take_the_rest(s, stop_ms)
-      check_not_replaced(s.repo, state)
-    end
-    check_complete(s, given, stop_ms)
+    local gap = s.repo and take_the_rest(s, stop_ms)
+    if s.repo then check_not_replaced(s.repo, state) end
+    check_complete(s, given, stop_ms, gap)
     s.token:commit { phase = 'promoting' }
   end
   local count, lacking = s.replica:give_names(), settings.lacking(s.replica.settings)
