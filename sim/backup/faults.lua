@@ -104,15 +104,22 @@ function KINDS.signals(pair, world)
   end
 end
 
-function KINDS.damages(pair, world)
-  local paths = pair.storage:change_files()
+--- Deletes one of the last change files, or cuts it short. Returns false if there is none.
+---@param pair backup.Pair
+---@return boolean
+function faults.damage(pair)
+  local world, paths = pair.world, pair.storage:change_files()
   local path = paths[1] and paths[math.max(#paths + 1 - world:span(1, 50), 1)]
-  if not path then return end
+  if not path then return false end
   local from_ms, to_ms = path:match '%-(%d+)%-(%d+)%-%d+$'
   world:log(pair.storage.name, 'loses the changes up to %s', values.print_time(tonumber(to_ms) or 0))
   table.insert(pair.damages, { from_ms = tonumber(from_ms), to_ms = world.now })
   pair.storage:write(path, world:chance(0.5) and { text = 'cut short', ms = 0, time = '2026-01-05 00:00:00' } or nil)
-  world:sleep(30000)
+  return true
+end
+
+function KINDS.damages(pair, world)
+  if faults.damage(pair) then world:sleep(30000) end
 end
 
 KINDS['drops in the standby'] = function(pair, world)

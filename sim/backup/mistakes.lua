@@ -9,7 +9,7 @@ return {
   },
   {
     name = 'a later backup counts as a gap', module = 'repository.standby.update',
-    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 34,
+    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 93,
   },
   {
     name = 'a journal entry is dropped half applied', module = 'repository.standby.journal',
@@ -53,10 +53,12 @@ return {
   },
   {
     name = 'the barrier is rounded down', module = 'switchover',
-    old = 'math.floor(highest / 1000) + 1', new = 'math.floor(highest / 1000)', shows_as = 'before the last write', seed = 25,
+    old = 'math.floor(highest / 1000) + 1', new = 'math.floor(highest / 1000)', shows_as = 'before the last write', seed = 9,
+    stress = 'pending writes',
   },
   {
     name = 'a stop of writes relies on an earlier check of the files', module = 'repository.base',
-    old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 1, stress = 'damages',
+    old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 10,
+    stress = 'damages before a switchover',
   },
 }

@@ -198,9 +198,10 @@ end
 
 --- Promotes the standby with the repository. If the command says so, lets `restore --follow` load a backup first.
 ---@param pair backup.Pair
+---@param given table
 ---@return boolean
-local function promote_as_advised(pair)
-  local world, is_promoted, refusal = pair.world, promote(pair, {})
+local function promote_as_advised(pair, given)
+  local world, is_promoted, refusal = pair.world, promote(pair, given)
   local backup_time = refusal and refusal:match 'the backup of (%S+) has more. Let `flotilla restore %-%-follow` load'
   if not backup_time then return is_promoted end
   local p = start(pair, 'standby', pair.standby, { action = 'standby', follow = '' })
@@ -208,7 +209,7 @@ local function promote_as_advised(pair)
   p:terminate()
   p:join()
   world:count 'promotions after advice'
-  return (promote(pair, {}))
+  return (promote(pair, given))
 end
 
 ---@param pair backup.Pair
@@ -227,7 +228,7 @@ local function fail_over(pair)
   checks.repository(pair)
   pair.storage.outage = not has_repository and world:pick { 'refused', 'hung' } or nil
   local since_ms = pair.reached_ms or 0
-  if has_repository and promote_as_advised(pair) then
+  if has_repository and promote_as_advised(pair, {}) then
     for _, range in ipairs(pair.listed) do since_ms = range.from_ms <= since_ms and math.max(since_ms, range.to_ms) or since_ms end
     world:count 'promotions'
   else
@@ -244,6 +245,11 @@ local function switch_over(pair)
   local world, first, time = pair.world, pair.first, nil
   world:log('story', 'a switchover begins')
   local end_faults = faults.begin(pair, 'without losses')
+  if world.stress == 'damages before a switchover' then -- and no other fault makes `backup follow` look at the files
+    end_faults()
+    world.hostility = 0
+    faults.damage(pair)
+  end
   for attempt = 1, 10 do
     if attempt == 3 then
       end_faults()
@@ -265,7 +271,7 @@ local function switch_over(pair)
   if not is_promoted then -- --follow must load a backup, or take the last files, first
     serve(pair, 'standby', pair.standby, { action = 'standby', follow = '' })
     world:wait(CATCH_UP_MS, function() return world:sleep(5000) or checks.try_promotion(pair) == first:state() end)
-    world:check(promote(pair, { ['stopped-at'] = time }), 'the standby cannot be promoted after the writes were stopped')
+    world:check(promote_as_advised(pair, { ['stopped-at'] = time }), 'the standby cannot be promoted after the writes were stopped')
   end
   checks.switchover(pair)
   world:count 'switchovers'

@@ -29,6 +29,7 @@ local LISTED_TOGETHER = 16  -- folders in S3
 local BATCH_FILES = 5000    -- in memory at a time, and the rest of their last folder
 local GROUP_BYTES, GROUP_FILES_MIN, GROUP_FILES_MAX = 8 * 2 ^ 20, 16, 1000 -- for one rclone process
 local RECHECKED_FOLDERS = 50 -- by one call of archive.reach(); a day has fewer
+local BRIDGED_FOLDERS = 48   -- so far beyond a full batch, a poll looks for a file that bridges a hole
 local SET_BACK_MS = 86400000 -- see archive.outline()
 local POLL_MS, POLLS_LATE, POLLED_FILE_MS_MAX = 1000, 3, 30000 -- see archive.poll()
 
@@ -584,17 +585,21 @@ end
 ---@return boolean has_more          a chain has more than a batch
 local function files_since(repo, folders, since)
   local files, counts, has_more, digits = {}, {}, false, stamps.text(since)
+  local function is_full(chain) return (counts[chain] or 0) >= BATCH_FILES end
   local function is_wanted(folder)
-    local is_full = (counts[folder.chain] or 0) >= BATCH_FILES
-    has_more = has_more or is_full
-    return not is_full
+    if not is_full(folder.chain) then return true end
+    has_more = true
+    -- A file of a second process may bridge a hole at the stamp, and end in a later folder.
+    local may_bridge = folder.chain.start <= since and folder.first <= since + BRIDGED_FOLDERS * FOLDER_STAMPS
+    return may_bridge and not archive.path_from(by_first_stamps(files), since)[1]
   end
   for folder, listing in listings(repo, folders, is_wanted) do
     local is_marked, count, earlier = marks_in(repo, folder, listing), #files, nil
     for name, bytes, ms in entries(listing) do
       local from, to = parse_name(name)
       earlier = from and to < digits and { name, bytes, ms } or earlier
-      files[#files + 1] = to >= digits and listed_file(folder, is_marked, name, bytes, ms) or nil
+      local is_needed = from and to >= digits and (from <= digits or not is_full(folder.chain))
+      files[#files + 1] = is_needed and listed_file(folder, is_marked, name, bytes, ms) or nil
     end
     files[#files + 1] = earlier and listed_file(folder, is_marked, unpack(earlier))
     counts[folder.chain] = (counts[folder.chain] or 0) + #files - count
