@@ -264,7 +264,7 @@ local function switch_over(pair)
     end
   end
   world:check(time, 'the writes cannot be stopped')
-  checks.stop(pair, assert(values.parse_time(time)))
+  checks.stop(pair, assert(values.parse_time(tostring(time))))
   if world:chance(0.5) then lose_site(pair) end
   local is_promoted = promote(pair, { ['stopped-at'] = time, ['as-is'] = world:chance(0.3) and '' or nil })
   end_faults()
