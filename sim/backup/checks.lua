@@ -98,10 +98,20 @@ local function record_of(pair)
   return {}
 end
 
+--- `--at` finds a stamp from the times in a file's name. The clocks of the model are right, so these are the times of its stamps.
+---@param pair backup.Pair
+local function check_names(pair)
+  for _, path in ipairs(pair.storage:change_files()) do
+    local from, from_ms = path:match '/(%d+)%-%d+%-(%d+)%-%d+%-%d+$'
+    pair.world:check(math.abs(values.ms_of(values.u64(from)) - tonumber(from_ms)) <= 1, '%s begins with a wrong time', path)
+  end
+end
+
 --- Listed times restore the right state, and stay listed. The status names a listed time.
 ---@param pair backup.Pair
 function checks.repository(pair)
   local world, ranges = pair.world, checks.listed(pair)
+  check_names(pair)
   for i, range in ipairs(ranges) do
     if i == #ranges or world:chance(0.3) then
       check_time(pair, world:pick { range.from_ms, range.to_ms, range.to_ms })

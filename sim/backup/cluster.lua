@@ -275,7 +275,8 @@ end
 ---@param copied_ms number
 function cluster:roll_back(disk, copied_ms)
   self.disk = values.copy(disk)
-  for _, store in ipairs(self.stores) do store.pending = {} end
+  local has_changes = self.version >= 7 and self.upgraded_ms <= copied_ms -- else they were only in memory
+  for _, store in ipairs(self.stores) do store.pending, store.since = {}, has_changes and store.since or self:tick() end
   self:note_state()
   self:note_loss(copied_ms)
   table.insert(self.rollbacks, { from_ms = copied_ms, to_ms = self.world.now })

@@ -49,10 +49,24 @@ end
 
 function KINDS.rollbacks(pair) go_back(pair.first, 'gets copies of its data directories back') end
 
+--- Starts `backup run`, and returns when it has ended or `is_done` says so.
+---@param pair backup.Pair
+---@param before_step fun(step: string)?
+---@param is_done function?
+local function back_up(pair, before_step, is_done)
+  local given = { action = 'run', key = 'backup.key' }
+  local p = process.start(pair.world, {
+    name = 'run', cluster = pair.first, storage = pair.storage, given = given, before_step = before_step,
+  })
+  table.insert(pair.running, p)
+  pair.world:wait(math.huge, function() return p.code or is_done and is_done() end)
+end
+
 --- While `backup follow` is down, a rollback undoes rows that a backup has read. The run stalls at a later step, and either it or
---- `backup follow` goes on first.
+--- `backup follow` goes on first. The run may be unable to leave a receipt: the cluster has just got version 7, or was first given
+--- an even older copy by mistake.
 KINDS['rollbacks within a backup'] = function(pair, world)
-  local steps, is_over = nil, false
+  local c, steps, is_over = pair.first, nil, false
   local function stall(step)
     steps = step == 'BackupBegin' and world:draw(1, 14) or steps and steps - 1
     if steps == 0 then world:wait(math.huge, function() return is_over end) end
@@ -61,11 +75,15 @@ KINDS['rollbacks within a backup'] = function(pair, world)
   for _, p in ipairs(pair.running) do
     if p.name == 'follow' then p:exit(process.KILLED) end
   end
-  go_back(pair.first, 'gets copies of its data directories back', nil, function()
-    local given = { action = 'run', key = 'backup.key' }
-    local p = process.start(world, { name = 'run', cluster = pair.first, storage = pair.storage, given = given, before_step = stall })
-    table.insert(pair.running, p)
-    world:wait(math.huge, function() return steps == 0 or p.code end)
+  if world:chance(0.5) then KINDS.upgrades(pair, world) end
+  local older, older_ms = world:chance(0.3) and values.copy(c.disk), world.now
+  if older then back_up(pair) end
+  go_back(c, 'gets copies of its data directories back', nil, function()
+    if older then
+      restart(c, c.stores, function() c:roll_back(older, older_ms) end)
+      world:sleep(5000)
+    end
+    back_up(pair, stall, function() return steps == 0 end)
   end)
   is_over = world:chance(0.5)
   world:sleep(5000)

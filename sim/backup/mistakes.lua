@@ -43,6 +43,16 @@ return {
     stress = 'rollbacks within a backup',
   },
   {
+    name = 'a backup without a receipt is not announced', module = 'repository.run',
+    old = '  local function confirm()', new = 'if not id then return nil end local function confirm()',
+    shows_as = 'is listed, and restores', seed = 9, stress = 'rollbacks within a backup',
+  },
+  {
+    name = 'a process that joins a chain dates it by an earlier present', module = 'repository.follow',
+    old = 'stamps.ms_of(chain.start), present.ms)', new = 'stamps.ms_of(chain.start), present.ms - 1000)',
+    shows_as = 'a wrong time', seed = 1,
+  },
+  {
     name = 'a chain goes on over a forgotten backup whose manifest is still to come', module = 'repository.follow',
     old = 'if not stamp or stamp <', new = 'if true or stamp <', shows_as = 'is listed, and restores', seed = 13,
     stress = 'rollbacks within a backup',

@@ -1,11 +1,12 @@
 -- Runs the shipped Lua of continuous backup and of the standby in a simulation (README.md).
 
 local USAGE = [[
-usage: luajit sim/backup/run.lua [--seed N] [--seeds COUNT] [--trace | --steps] [--lines]
+usage: luajit sim/backup/run.lua [--seed N] [--seeds COUNT] [--stress KIND] [--trace | --steps] [--lines]
        luajit sim/backup/run.lua --mistakes
 
   --seed N        the first seed (default: 1)
   --seeds COUNT   how many to run (default: 1)
+  --stress KIND   gives each storm this kind of fault (faults.lua), such as 'rollbacks'
   --trace         prints the faults, and all that the processes say. A single seed that fails prints the end of that anyway
   --steps         also prints each request, and each state of the first cluster
   --lines         prints the lines of the program that no seed has reached
@@ -29,10 +30,11 @@ local world = require 'backup.world'
 local TRACE_LINES, MISTAKE_SEEDS = 60, 300
 local ENOUGH = { writes = 50, restores = 4, ['trial promotions'] = 10, faults = 3 } -- else a run is void
 
-local given = { seed = 1, seeds = 1, trace = false, steps = false, lines = false, mistakes = false }
+local given = { seed = 1, seeds = 1, stress = '', trace = false, steps = false, lines = false, mistakes = false }
 while arg[1] do
   local name = table.remove(arg, 1):match '^%-%-(.*)'
-  local value = given[name] == false or given[name] and tonumber(table.remove(arg, 1) or '')
+  local value = given[name] == false or given[name] and table.remove(arg, 1)
+  if type(given[name]) == 'number' then value = tonumber(value or '') end
   if not value then
     io.stderr:write(USAGE)
     os.exit(2)
@@ -55,14 +57,15 @@ end
 local function run_seeds()
   local totals, verdicts = {}, { passed = 0, failed = 0, void = 0 }
   for seed = given.seed, given.seed + given.seeds - 1 do
-    local w, failure = run(seed)
+    local w, failure = run(seed, given.stress)
     local verdict = failure and 'failed' or 'passed'
     for what, least in pairs(ENOUGH) do verdict = not failure and (w.counts[what] or 0) < least and 'void' or verdict end
     for what, count in pairs(w.counts) do totals[what] = (totals[what] or 0) + count end
     verdicts[verdict] = verdicts[verdict] + 1
     local shown = (given.trace or given.steps) and #w.trace or failure and given.seeds == 1 and TRACE_LINES or 0
     for i = math.max(#w.trace - shown + 1, 1), #w.trace do print(w.trace[i]) end
-    if failure then print(('FAILED: seed %.0f: %s\nrepeat: luajit %s --seed %.0f --trace'):format(seed, failure, arg[0], seed)) end
+    local options = ('--seed %.0f%s --trace'):format(seed, given.stress ~= '' and (" --stress '%s'"):format(given.stress) or '')
+    if failure then print(('FAILED: seed %.0f: %s\nrepeat: luajit %s %s'):format(seed, failure, arg[0], options)) end
   end
   for what, count in values.pairs(totals) do io.write(what, ' ', count, '; ') end
   print(('\n%d passed, %d failed, %d void'):format(verdicts.passed, verdicts.failed, verdicts.void))

@@ -57,10 +57,11 @@ server['backup.record_standby'] = function(c, record) return record_progress(c, 
 
 server['backup.record_receipt'] = function(c, receipt)
   local record = c.disk.repositories[receipt.id]
-  if not record then return nil, 'the cluster knows no such repository' end
+  if receipt.id and not record then return nil, 'the cluster knows no such repository' end
   local stamp, is_recorded = u64(receipt.stamp), false
+  if not record and c.count(c.disk.repositories) < c.followed then c:note_loss(values.ms_of(stamp)) end -- nothing can prove this backup
   for _, store in ipairs(c.stores) do is_recorded = is_recorded or not store.is_down and store.started_ms < values.ms_of(stamp) end
-  if is_recorded and stamp > record.backup_stamp then record.backup_stamp = stamp end
+  if is_recorded and record and stamp > record.backup_stamp then record.backup_stamp = stamp end
   return { is_recorded = is_recorded }
 end
 

@@ -243,9 +243,10 @@ end
 --- Continues a chain that was begun for the repository after the one that this process has given up.
 ---@param f repository.Follower
 ---@param chain repository.Chain
----@param present repository.Point
 ---@return repository.Miss?
-local function join_chain(f, chain, present)
+local function join_chain(f, chain)
+  local present, failure = feed.present() -- the one of this round may be older than the chain
+  if not present then return failure end
   local _, miss = feed.plan { from = chain.start, to = chain.start }
   local found = cli.quietly(function()
     return f.repo:refresh() and { file = archive.last_file(f.repo, function(its) return its.id == chain.id end) }
@@ -268,6 +269,10 @@ end
 ---@param present repository.Point
 ---@return repository.Miss?
 local function begin_chain(f, present)
+  if not (archive.exists(f.repo) or identity.listed(f.repo)) then -- by these `backup run` knows that changes may follow its backup
+    local problem = identity.save(f.repo, f.report.id)
+    return problem and { kind = 'failed', text = problem } or nil -- the caller then reads a later present
+  end
   local plan, failure = feed.plan { from = present.stamp, to = present.stamp }
   if not plan then return failure end
   local chain, own, rival = archive.new_chain(identify(f), plan.recoveries, present.stamp), f.report, nil
@@ -283,9 +288,8 @@ local function begin_chain(f, present)
     own.keep_after = keep_after
     return UNRECORDED
   end
-  if rival then return join_chain(f, rival, present) end
+  if rival then return join_chain(f, rival) end
   continue_at(f, chain, present)
-  for _, part in ipairs(plan.parts) do f.logs[tostring(part.log)] = true end
   f.saved, f.begun_after = { to = present.stamp, from_ms = present.ms }, (history.last_of(f.repo.backups, f.cluster) or {}).name or ''
   cli.warn('following the changes from %s on', native.print_time(present.ms))
 end

@@ -42,8 +42,14 @@ end
 --- Writes the file, unless it is listed. After a failure, call it again later.
 ---@param repo repository.Contents
 ---@param own repository.Id
+---@return string? problem
 function identity.save(repo, own)
-  if not repo.files[file_of(own)] and repo.manifests.repository then repo.place:try_put(file_of(own), '') end
+  local name = file_of(own)
+  if repo.files[name] then return nil end
+  if not repo.manifests.repository then return repo.place.name .. ' is no longer a repository' end
+  local problem = repo.place:try_put(name, '')
+  repo.files[name] = not problem and { name = name, bytes = 0, ms = 0 } or nil
+  return problem
 end
 
 --- Returns the record that a cluster has for an id.

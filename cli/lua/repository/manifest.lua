@@ -34,7 +34,7 @@ local FORMAT = 1
 ---@field unconfirmed_regions integer?  whose rows no second replica has confirmed
 ---@field undone string[]?         the first stamps of chains whose last stamps a rollback has given out again, the latest first
 ---@field forgotten string?        the stamp of an earlier backup or change file that the cluster had no record of, as after a rollback
----@field receipt string?          the id of the repository's record, in which the cluster has noted this backup (receipts.lua)
+---@field receipt string?          the id of the repository's record, in which the cluster has noted this backup; or receipts.NONE
 ---@field lacks integer[]?         the ids of the namespaces that were being restored, and so are left out; 0: too many to list
 
 ---@param list any[]

@@ -9,9 +9,9 @@
 --
 -- Release 0.6 leaves no receipts, and erases them. The time of its last report stands in for them.
 --
--- From cluster version 7 on, `backup run` leaves a receipt too, in the record of its repository. It then writes the empty file
--- NAME.receipt-MARK-STAMP, checks that the cluster still has the receipt, and writes the manifest. So after a rollback either that check
--- fails, or `backup follow` finds the file.
+-- From cluster version 7 on, `backup run` leaves a receipt too, if its repository has a record. With or without one, it then writes the
+-- empty file NAME.receipt-MARK-STAMP, checks that a store has kept running since the backup began, and writes the manifest. So after a
+-- rollback either that check fails, or `backup follow` finds the file.
 
 local identity = require 'repository.identity'
 local stamps = require 'repository.stamps'
@@ -20,6 +20,8 @@ local stamps = require 'repository.stamps'
 ---@field reported_ms number  0: release 0.6 has not reported
 ---@field chains { start: string, to: string, recoveries: number, id: string }[]  the stamps as stamps.text() prints them
 local receipts = {}
+
+receipts.NONE = 'none' -- in a manifest: no record has this id, so only the receipt of a span can prove the backup
 
 local CHAINS_MAX = 32 -- a state has up to 2 KiB
 local SKEW_MS = 500   -- between the clocks of two stores
@@ -88,7 +90,7 @@ function receipts:last_begun(id)
   return u64(last.start), last.recoveries
 end
 
---- Returns the name of the file which says that a cluster has the receipt of a backup.
+--- Returns the name of the file which announces a backup.
 ---@param backup { name: string, stamp: any }
 ---@param mark string  the first of the cluster
 ---@return string

@@ -192,16 +192,15 @@ end
 
 --- Returns the field `forgotten` of a manifest. The cluster remembers only its last backup, so later nobody could tell.
 ---@param r repository.Run
----@param id string?  of the repository, if the cluster may have a record for it
+---@param status table  of the cluster, after the upload
 ---@return string?
-local function forgotten_stamp(r, id)
+local function forgotten_stamp(r, status)
   local backup = history.last_of(r.repo.backups, r.cluster)
   if not backup then return nil end
   local file = archive.exists(r.repo) and cli.quietly(archive.last_file, r.repo, function(chain)
     return archive.may_follow(chain, backup)
   end)
   local has_changes = file and file.to > u64(backup.stamp)
-  local status = id and progress.read() or (has_changes or backup.receipt) and cli.quietly(progress.read) or {}
   local kept = has_changes and status.owner and receipts.of(status)
   if file and kept and not kept:cover(file.chain, file) then return tostring(file.to) end
   local is_remembered = receipts.cover_backup(backup, status)
@@ -212,26 +211,47 @@ local function forgotten_stamp(r, id)
   return name and name < backup.name and backup.stamp or nil
 end
 
---- Returns the field `receipt` of a manifest. A receipt also stands for the earlier backups, so after a rollback there is none until a
---- new chain has begun. Fails if the cluster does not answer: a backup of which it has no trace would make its next start look like a
---- rollback. Also fails if it may have been rolled back since the backup began.
+--- Returns true if `backup follow` has used the repository by now.
+---@param repo repository.Contents
+---@param held repository.Lock
+---@return boolean
+local function is_followed(repo, held)
+  local listed = { place = repo.place, files = held.list() } ---@type table
+  return archive.exists(listed) or identity.listed(listed) ~= nil
+end
+
+--- Returns the id under which the cluster has a record of the repository. `backup follow` may not have saved it yet.
+---@param repo repository.Contents
+---@param status table
+---@return string?
+local function registered_id(repo, status)
+  local record = identity.record_in(status, (identity.listed(repo) or {}).id)
+  for _, its in ipairs(status.repositories or {}) do
+    record = record or its.id ~= '' and its.repository == repo.place.name and its or nil
+  end
+  return record and record.id
+end
+
+--- Announces a backup that changes may follow, and returns the field `receipt` of its manifest. Fails if the cluster may have been
+--- rolled back by then. A receipt also stands for the earlier backups, so after a rollback there is none until a new chain has begun.
 ---@param r repository.Run
----@param id string?
+---@param held repository.Lock
+---@param status table
 ---@param made table
 ---@return string?
-local function leave_receipt(r, id, made)
-  local status = id and progress.read()
-  if not (id and status and identity.record_in(status, id)) then return nil end
-  if made.forgotten and receipts.of(status):last_begun(id) <= u64(made.forgotten) then return nil end
-  local age_ms = math.max(math.floor(now_ms() - made.created_ms), 0)
-  if not cli.call('backup.record_receipt', { id = id, stamp = u64(made.stamp), age_ms = age_ms }).is_recorded then
+local function announce(r, held, status, made)
+  local id = registered_id(r.repo, status)
+  if not (status.can_register and (id or is_followed(r.repo, held))) then return nil end
+  if id and made.forgotten and receipts.of(status):last_begun(id) <= u64(made.forgotten) then id = nil end
+  local function confirm()
+    local age_ms = math.max(math.floor(now_ms() - made.created_ms), 0)
+    if cli.call('backup.record_receipt', { id = id, stamp = u64(made.stamp), age_ms = age_ms }).is_recorded then return end
     cli.fail(native.FAILED, 'no store has kept running since the backup began, so a rollback may have undone its rows: run it again')
   end
+  confirm() -- else a kill would leave the file without the receipt
   r.repo.place:put(receipts.file_of(made, r.cluster.marks[1]), '')
-  if not receipts.cover_backup({ stamp = made.stamp, receipt = id }, progress.read()) then
-    cli.fail(native.FAILED, 'the cluster has lost its record of this backup, as after a rollback: run it again')
-  end
-  return id
+  confirm()
+  return id or receipts.NONE
 end
 
 --- Makes the backup, and returns it as the repository shows it.
@@ -242,9 +262,10 @@ local function make(r, held)
   local repo, began_ms = r.repo, now_ms()
   local recent = archive.exists(repo) and cli.quietly(archive.list, repo, stamps.of_ms(began_ms + (r.cluster.offset_ms or 0))) or {}
   local made, checksums = upload(r, held), repo.keys.checksums
-  local id = r.cluster.last_good.can_register and (identity.listed(repo) or {}).id or nil
-  made.forgotten = forgotten_stamp(r, id)
-  made.receipt = leave_receipt(r, id, made)
+  -- Where changes may follow, the cluster must answer: a backup of which it has no trace would make its next start look like a rollback.
+  local status = cli.quietly(progress.read) or is_followed(repo, held) and progress.read() or {}
+  made.forgotten = forgotten_stamp(r, status)
+  made.receipt = announce(r, held, status, made)
   read_back(repo, made)
   made.parent = made.is_incremental and r.base.name or nil
   made.scrub = made.parent and r.scrub or scrub.complete(began_ms)

@@ -31,7 +31,7 @@ local function record_receipt(backup, host)
   for _, store in ipairs((require 'lib.ask_stores'(host, 'store.top'))) do
     local age_ms = math.max((number(store.stamp) - number(backup.stamp)) / STAMPS_PER_MS, backup.age_ms or 0)
     if number(store.uptime_ms) >= age_ms then
-      host.call('backup.receipt', { id = backup.id, stamp = backup.stamp })
+      if backup.id then host.call('backup.receipt', { id = backup.id, stamp = backup.stamp }) end
       return { is_recorded = true }
     end
   end
@@ -95,7 +95,7 @@ repository, until `flotilla backup run` makes one in another.
     name = 'backup.record_receipt', request = 'backup.receipt', run = record_receipt, command = false,
     doc = 'Notes the timestamp of a new backup, so that a rollback behind it is noticed.',
     args = {
-      { name = 'id', type = 'string', required = true, doc = 'of the repository' },
+      { name = 'id', type = 'string', doc = 'of the repository; without it, the answer only says whether it would be noted' },
       { name = 'stamp', type = 'u64', required = true, doc = 'of the backup' },
       { name = 'age_ms', type = 'integer', min = 0, max = MS_MAX, doc = 'of the backup, in case the timestamps are in the future' },
     },
