@@ -266,15 +266,16 @@ end
 --- Begins a chain at the present, if the stores keep all changes from there on. The receipts let only one process do that, and the others
 --- join it: a second chain would let the stores drop the changes that the first still needs.
 ---@param f repository.Follower
----@param present repository.Point
+---@param earlier repository.Point  the present of this round
 ---@return repository.Miss?
-local function begin_chain(f, present)
-  if not (archive.exists(f.repo) or identity.listed(f.repo)) then -- by these `backup run` knows that changes may follow its backup
-    local problem = identity.save(f.repo, f.report.id)
-    return problem and { kind = 'failed', text = problem } or nil -- the caller then reads a later present
-  end
-  local plan, failure = feed.plan { from = present.stamp, to = present.stamp }
+local function begin_chain(f, earlier)
+  local is_marked = archive.exists(f.repo) or identity.listed(f.repo) -- so `backup run` knows that changes may follow its backup
+  local problem = not is_marked and identity.save(f.repo, f.report.id)
+  if problem then return { kind = 'failed', text = problem } end
+  local plan, failure = feed.plan { from = earlier.stamp, to = earlier.stamp }
   if not plan then return failure end
+  local present, miss = feed.present() -- after the plan, so its change logs show any rollback since the start of the chain
+  if not present then return miss end
   local chain, own, rival = archive.new_chain(identify(f), plan.recoveries, present.stamp), f.report, nil
   local keep_after = own.keep_after
   local is_recorded = own:send(function(kept)
@@ -290,6 +291,7 @@ local function begin_chain(f, present)
   end
   if rival then return join_chain(f, rival) end
   continue_at(f, chain, present)
+  for _, part in ipairs(plan.parts) do f.logs[tostring(part.log)] = true end
   f.saved, f.begun_after = { to = present.stamp, from_ms = present.ms }, (history.last_of(f.repo.backups, f.cluster) or {}).name or ''
   cli.warn('following the changes from %s on', native.print_time(present.ms))
 end
