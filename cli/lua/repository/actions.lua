@@ -92,7 +92,8 @@ local function choose(repo, backups, at)
       and ('\na number is a stamp or a time since 1970, so --at %s means %s. Give a date like 2026-01-02, or the whole name of a backup')
         :format(at, native.print_time(ms)) or '')
   end
-  local rival, rival_ms = clocks.find_rival(ms and backups or {}, assert(last), ms or 0)
+  assert(last)
+  local rival, rival_ms = clocks.find_rival(ms and backups or {}, last, ms or 0)
   if rival then
     cli.warn('a clock was wrong, so it is uncertain which backup is the last up to that time: %s by the order of the backups, but %s '
       .. 'by its own time, %s. For the second, give its name with --at', last.name, rival.name, native.print_time(rival_ms))
