@@ -9,7 +9,7 @@ return {
   },
   {
     name = 'a later backup counts as a gap', module = 'repository.standby.update',
-    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 93,
+    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 94,
   },
   {
     name = 'a journal entry is dropped half applied', module = 'repository.standby.journal',
@@ -19,11 +19,11 @@ return {
   {
     name = 'the stores may drop changes that are not saved', module = 'repository.report',
     old = 'keep_after = self.keep_after or', new = 'keep_after = self.keep_after and self.keep_after + 2 ^ 36 or',
-    shows_as = 'although no limit was reached', seed = 6,
+    shows_as = 'although no limit was reached', seed = 7,
   },
   {
     name = 'a chain goes on without its receipt', module = 'repository.follow',
-    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 8, stress = 'rollbacks',
+    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 13, stress = 'rollbacks',
   },
   {
     name = 'SIGTERM saves nothing', module = 'repository.follow',
@@ -39,13 +39,13 @@ return {
   },
   {
     name = 'a backup gets its manifest although the cluster has refused the receipt', module = 'repository.run',
-    old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 24,
+    old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 31,
     stress = 'rollbacks within a backup',
   },
   {
     name = 'a backup without a receipt is not announced', module = 'repository.run',
     old = '  local function confirm()', new = 'if not id then return nil end local function confirm()',
-    shows_as = 'is listed, and restores', seed = 9, stress = 'rollbacks within a backup',
+    shows_as = 'is listed, and restores', seed = 19, stress = 'rollbacks within a backup',
   },
   {
     name = 'a process that joins a chain dates it by an earlier present', module = 'repository.follow',
@@ -54,7 +54,7 @@ return {
   },
   {
     name = 'a chain goes on over a forgotten backup whose manifest is still to come', module = 'repository.follow',
-    old = 'if not stamp or stamp <', new = 'if true or stamp <', shows_as = 'is listed, and restores', seed = 13,
+    old = 'if not stamp or stamp <', new = 'if true or stamp <', shows_as = 'is listed, and restores', seed = 28,
     stress = 'rollbacks within a backup',
   },
   {
@@ -68,7 +68,7 @@ return {
   },
   {
     name = 'a stop of writes relies on an earlier check of the files', module = 'repository.base',
-    old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 10,
+    old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 15,
     stress = 'damages before a switchover',
   },
 }
