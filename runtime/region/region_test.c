@@ -568,9 +568,9 @@ TEST(writes_do_not_lower_the_measured_free_space)
     machine_free(m);
 }
 
-/* As under a quota: the disk reports free space, but no file can be created until the change log deletes one. */
-/* Returns a store with small log segments and a file of changes, whose disk has no room for further files. */
-static struct machine *machine_with_changes_and_no_room(void)
+/* Returns a store with small log segments and a file of changes. As under a quota, its disk reports free space, but
+ * fails in this way. */
+static struct machine *machine_with_changes_and_no_room(enum sim_fault fault)
 {
     struct machine *m = machine_new(14);
     region_store_stop(m->regions, /* clean */ true);
@@ -585,14 +585,14 @@ static struct machine *machine_with_changes_and_no_room(void)
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
     sim_world_run_for(m->world, 3 * SECOND);
     CHECK(storage_changes_stats(m->store).disk_bytes > 0);
-    sim_disk_set_fault_rate(m->disk, SIM_FAULT_INODE, 1000000);
+    sim_disk_set_fault_rate(m->disk, fault, 1000000);
     sim_disk_spare(m->disk, "/db");
     return m;
 }
 
 TEST(log_waits_for_the_space_of_changes_and_refuses_no_write)
 {
-    struct machine *m = machine_with_changes_and_no_room();
+    struct machine *m = machine_with_changes_and_no_room(SIM_FAULT_INODE);
     struct put p;
     put_start(m, &p, "k", "v");
     for (int step = 0, steps_after = 0; steps_after < 300 || !p.done; step++) {
@@ -609,9 +609,26 @@ TEST(log_waits_for_the_space_of_changes_and_refuses_no_write)
     machine_free(m);
 }
 
+/* On a copy-on-write file system, even a write to a prepared segment needs room. */
+TEST(change_log_gives_up_its_files_when_a_log_write_finds_no_room)
+{
+    struct machine *m = machine_with_changes_and_no_room(SIM_FAULT_FULL);
+    struct put p = { .done = true };
+    for (int i = 0; i < 100 && storage_changes_stats(m->store).disk_bytes > 0; i++) {
+        if (p.done)
+            put_start(m, &p, "k", "v");
+        sim_world_run_for(m->world, 100 * MS);
+    }
+    CHECK_EQ(storage_changes_stats(m->store).disk_bytes, 0);
+    sim_disk_set_fault_rate(m->disk, SIM_FAULT_FULL, 0);
+    sim_world_run_for(m->world, 3 * SECOND);
+    CHECK(p.done);
+    machine_free(m);
+}
+
 TEST(change_log_gives_up_its_files_when_an_allocation_fails)
 {
-    struct machine *m = machine_with_changes_and_no_room();
+    struct machine *m = machine_with_changes_and_no_room(SIM_FAULT_INODE);
     for (int i = 0; i < 5000 && storage_changes_stats(m->store).disk_bytes > 0; i++) {
         CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
         sim_world_run_for(m->world, 300 * MS);

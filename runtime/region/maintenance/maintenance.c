@@ -39,6 +39,16 @@ static void preallocate_run(struct env_job *job)
     rs->preallocation.rc = storage_preallocate(rs->store, &rs->preallocation.error);
 }
 
+/* Records that the log found no room, so that the change log gives up a file, whatever free space the disk reports. */
+static void note_no_room(struct region_store *rs)
+{
+    uint64_t changes = rs->maintenance.changes_bytes;
+    rs->preallocation.no_room = true;
+    rs->preallocation.failed_at = env_now(rs->env);
+    rs->preallocation.unusable_bytes =
+        rs->stats.disk_available + (changes < CHANGES_FILE_BYTES ? changes : CHANGES_FILE_BYTES);
+}
+
 /* Called when log segments were prepared, or there was no room for one. */
 static void preallocate_done(struct env_job *job)
 {
@@ -46,13 +56,9 @@ static void preallocate_done(struct env_job *job)
     rs->preallocation.running = false;
     if (rs->preallocation.rc != ERR_OK && rs->preallocation.rc != ERR_DISK_FULL)
         region_fail(rs, rs->preallocation.rc, &rs->preallocation.error);
-    rs->preallocation.no_room = rs->preallocation.rc == ERR_DISK_FULL;
-    if (!rs->preallocation.no_room)
-        return;
-    uint64_t changes = rs->maintenance.changes_bytes;
-    rs->preallocation.failed_at = env_now(rs->env);
-    rs->preallocation.unusable_bytes =
-        rs->stats.disk_available + (changes < CHANGES_FILE_BYTES ? changes : CHANGES_FILE_BYTES);
+    rs->preallocation.no_room = false;
+    if (rs->preallocation.rc == ERR_DISK_FULL)
+        note_no_room(rs);
 }
 
 static void start_preallocation(struct region_store *rs)
@@ -119,7 +125,7 @@ void region_disk_space_logged(struct region_store *rs, size_t bytes)
 
 void region_disk_space_exhausted(struct region_store *rs)
 {
-    rs->preallocation.no_room = true;
+    note_no_room(rs);
     if (rs->maintenance.changes_bytes == 0 && storage_changes_stats(rs->store).disk_bytes == 0)
         set_disk_full(rs, true);
 }
