@@ -6,7 +6,7 @@
 #define WAIT_MAX_NS (250 * MS)
 /* A batch has a part in each of its regions, and is undetermined if only some are refused. So it waits for longer. */
 #define BULK_WAIT_MAX_NS (5 * SECOND)
-#define OVERDRAFT_NS     (30 * SECOND) /* of turns that the rests of batches may take in advance */
+#define OVERDRAFT_NS     (10 * SECOND) /* of turns that the rests of batches may take in advance */
 #define BURST_NS         (20 * MS) /* of unused throughput that later writes may use, at the least debt */
 enum { HALVING_DEBT = 12, MINORITY_DEBT_MAX = 60 /* 8 MB/s */ };
 static const double BYTES_PER_NS = 0.256; /* at the least debt */
@@ -50,8 +50,9 @@ err_t region_throttle_admit(struct region *r, struct region_write *w)
     if (wait > 0 && debt < ENGINE_DEBT_MAX && region_share_is_light(rs, w))
         return ERR_OK;
     bool passes = w->continues_batch && wait <= OVERDRAFT_NS;
-    if (!passes && (debt >= ENGINE_DEBT_MAX || wait > (is_bulk ? BULK_WAIT_MAX_NS : WAIT_MAX_NS) ||
-                    (wait > 0 && now + 2 * wait > w->deadline))) {
+    bool is_late = wait > (is_bulk ? BULK_WAIT_MAX_NS : WAIT_MAX_NS) ||
+                   (wait > 0 && now + 2 * wait > w->deadline);
+    if (debt >= ENGINE_DEBT_MAX || (is_late && !passes)) {
         w->backoff_ms = WAIT_MAX_NS / MS / 2;
         return err_set(
             &w->error, ERR_SERVER_IS_BUSY,

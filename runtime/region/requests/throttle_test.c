@@ -171,20 +171,23 @@ TEST(small_parts_of_a_batch_wait_where_single_writes_are_refused)
 TEST(rest_of_a_batch_passes_at_once_and_later_writes_pay_for_it)
 {
     struct cluster *c = cluster_with_debts();
-    struct machine *m = set_debts(c, /* 0.8 MB/s */ 100, 0, 0);
+    struct machine *m = set_debts(c, 100, 0, 0);
     struct region_write w = {
-        .count = 2, .cost = 800000, .continues_batch = true, .deadline = UINT64_MAX
+        .count = 2, .cost = 1000000, .continues_batch = true, .deadline = UINT64_MAX
     };
+    w.began = env_now(m->env);
+    CHECK_EQ(region_throttle_admit(region_find(m->regions, 1), &w), ERR_SERVER_IS_BUSY);
+    set_debts(c, /* 1 MB/s */ 96, 0, 0);
     unsigned passed = 0;
     for (unsigned i = 0; i < 100; i++) {
         w.began = env_now(m->env);
         passed += region_throttle_admit(region_find(m->regions, 1), &w) == ERR_OK;
         CHECK(w.not_before <= w.began);
     }
-    CHECK_EQ(passed, 30);
+    CHECK_EQ(passed, 11);
     CHECK_EQ(flood(c, set_debts(c, 1, 0, 0)), 0);
     put_big(c, m, 100);
-    run_for(c, 30 * SECOND);
+    run_for(c, 11 * SECOND);
     CHECK_EQ(flood(c, m), 100);
     cluster_free(c);
 }
