@@ -203,7 +203,7 @@ static void tick(struct env_timer *timer)
     net_wheel_advance(&s->wheel, env_now(s->env), check_conn_timeouts, s);
     close_stuck_connection(s, env_now(s->env));
     resume_if_no_longer_crowded(s);
-    if (env_now(s->env) >= s->trim_at) {
+    if (env_now(s->env) >= s->trim_at || list_empty(&s->conns)) {
         slab_pool_trim(s->slabs);
         s->trim_at = env_now(s->env) + SLABS_IDLE_NS;
     }
