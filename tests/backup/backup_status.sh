@@ -11,6 +11,7 @@ clean_up() { stop follower; stop other; }
 shows() { { "$f" backup status -o json || :; } | jq -e ".repositories // [] | $1"; }
 has_metric() { "$f" metrics | grep -E "^$1.*repository=\"$2\".* 1\$"; }
 start_other() {
+    : >"$tmp/other"
     "$f" backup follow "$@" --every 500ms >"$tmp/other" 2>&1 &
     other=$!
 }

@@ -7,13 +7,16 @@ follower='' standby='' second='' standby_options=(--follow)
 
 now() { date -u +%FT%T.%3NZ; }
 
-# start_follower [OPTION]...: its output is in $tmp/follower
+# start_follower [OPTION]...: its output is in $tmp/follower. That is emptied first: the new process would do so only when
+# it runs, and a test could read the messages of the last one until then.
 start_follower() {
+    : >"$tmp/follower"
     "$f" backup follow "$repo" --key "$tmp/keys/backup.key" "$@" >"$tmp/follower" 2>&1 &
     follower=$!
 }
 
 start_standby() {
+    : >"$tmp/standby"
     "$f" -e "$second" restore "$repo" "${standby_options[@]}" >"$tmp/standby" 2>&1 &
     standby=$!
 }
