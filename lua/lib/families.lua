@@ -1,0 +1,99 @@
+-- flotilla: lib/families.lua
+-- A family is the namespaces whose names match a pattern, including those that are created later.
+--
+--   tenant-*      tenant-a, tenant-42      * stands for any characters, or none
+--   shard-??      shard-07                 ? stands for one character
+--
+-- No name has either character, so a text without them is a plain name. Every function also takes one of those.
+local families = {}
+
+local PATTERN_BYTES_MAX = 64
+local RESTORING = '^restoring%-(.+)%-' .. ('%x'):rep(8) .. '$'
+local OWN = { ['http-idempotency'] = true, ['http-idempotency-records'] = true } -- Flotilla's own are in no family
+
+---@param text string
+---@return boolean
+function families.is_pattern(text) return text:find '[*?]' ~= nil end
+
+--- Returns what is wrong with a pattern, and what to write instead; nil for a valid pattern, and for any plain name.
+---@param text string
+---@return string?
+function families.why_invalid(text)
+  if not families.is_pattern(text) then return nil end
+  if #text > PATTERN_BYTES_MAX then return ('a pattern has at most %d characters'):format(PATTERN_BYTES_MAX) end
+  local odd = text:match '[^a-z0-9_*?-]'
+  if not odd then return nil end
+  return ("no namespace has %s in its name: use a-z, 0-9, _ and -, with * for any characters and ? for one, as in 'tenant-*'")
+    :format(odd:find '[!-~]' and '"' .. odd .. '"' or 'a space or a special character')
+end
+
+--- Returns a function that tells whether a name fits the pattern. Given another pattern, it tells whether all names of
+--- that one do. The parts between stars have fixed lengths, so each takes its leftmost match, and nothing backtracks.
+---@param pattern string
+---@return fun(text: string): boolean
+local function compile(pattern)
+  local parts = {}
+  for part in (pattern .. '*'):gmatch '([^*]*)%*' do
+    parts[#parts + 1] = part:gsub('%p', function(c) return c == '?' and '[^*]' or '%' .. c end)
+  end
+  parts[1] = '^' .. parts[1]
+  parts[#parts] = parts[#parts] .. '$'
+  return function(text)
+    local last = 0 ---@type integer?
+    for _, part in ipairs(parts) do
+      last = select(2, text:find(part, last + 1))
+      if not last then return false end
+    end
+    return true
+  end
+end
+
+--- Returns a function that tells whether the namespace of a name is in the family. Flotilla's own namespaces, and the
+--- temporary ones of `flotilla restore`, match only their exact names.
+---@param pattern string
+---@return fun(name: string): boolean
+function families.matcher(pattern)
+  local fits = compile(pattern)
+  return function(name) return name == pattern or fits(name) and not OWN[name] and not name:find(RESTORING) end
+end
+
+---@param pattern string
+---@param name string
+---@return boolean
+function families.matches(pattern, name) return families.matcher(pattern)(name) end
+
+---@param pattern string
+---@param namespaces table<string, any>  by name, as in a view
+---@return string[]  the names of the family's members, sorted
+function families.members(pattern, namespaces)
+  if not families.is_pattern(pattern) then return { namespaces[pattern] and pattern or nil } end
+  local names, matches = {}, families.matcher(pattern)
+  for name in pairs(namespaces) do names[#names + 1] = matches(name) and name or nil end
+  table.sort(names)
+  return names
+end
+
+--- Returns true if `inner` has only some of the names of `outer`. Where both set a value, that of `inner` counts.
+---@param inner string
+---@param outer string
+---@return boolean
+function families.is_narrower(inner, outer) return compile(outer)(inner) and not compile(inner)(outer) end
+
+--- Returns true if some name fits both patterns.
+---@param a string
+---@param b string
+---@return boolean
+function families.overlap(a, b)
+  local tried = {}
+  local function meet(i, k) -- the rests of both patterns, from these positions on
+    local x, y, place = a:sub(i, i), b:sub(k, k), i * (#b + 2) + k
+    if tried[place] then return false end
+    tried[place] = true
+    if x == '*' or y == '*' then return x ~= '' and meet(i + 1, k) or y ~= '' and meet(i, k + 1) end
+    if x == '' or y == '' then return x == y end
+    return (x == y or x == '?' or y == '?') and meet(i + 1, k + 1)
+  end
+  return meet(1, 1)
+end
+
+return families
