@@ -1,6 +1,7 @@
 -- Checks what the files in rules/ return. An error names file, line and cause, and the node refuses the scripts.
 local areas = require 'lib.rules.areas'
 local counts = require 'lib.rules.counts'
+local known = require 'lib.rules.fields'
 local keys_of = require 'lib.rules.keys_of'
 local latency = require 'lib.rules.latency'
 local parts_text = require 'lib.parts_text'
@@ -9,10 +10,11 @@ local units = require 'lib.units'
 
 local files = {}
 
-local RULES_MAX, KEY_BYTES_MAX, PEERS_MAX = 2000, 1024, 9
+local encode_parts, is_list = known.encode_parts, known.is_list
+
+local RULES_MAX, PEERS_MAX = 2000, known.PEERS_MAX
 local PIECES_MAX = 20000 -- ranges of keys in the scopes of all rules
 local COUNTED_PIECES_MAX = 100 -- in a scope whose regions each plan counts
-local DOWN_MS_MAX = 14 * 86400000
 local VERSION_4_FIELDS = { 'min_per', 'max_per', 'exclusive', 'except', 'together', 'apart_from', 'max_leaders', 'moves' }
 -- For the fields of each cluster version: the modules that must know them. Any of these may be a user's copy of an earlier one.
 local OBEYED_BY = {
@@ -41,11 +43,6 @@ local OBEYED_BY = {
 ---@field has_units? boolean  a size or a time was written as text; `given` now has its number
 ---@field where fun(field: string): string  "rules/eu.lua:3": the line that sets the field
 
--- Loads the encoding only for rules that need it.
----@param ... kv.KeyPart
----@return string
-local function encode_parts(...) return require('flotilla.keys').encode(...) end
-
 ---@param value any
 ---@return string
 local function show(value)
@@ -56,100 +53,6 @@ local function show(value)
   if type(name) == 'string' and type(item) ~= 'table' and next(value, name) == nil then return ('{ %s = %s }'):format(name, show(item)) end
   return (type(value) == 'table' or type(value) == 'function') and 'a ' .. type(value) or tostring(value)
 end
-
---- `as_table`: what a table must be, if the field also takes one.
----@alias kv.Field { what: string, as_table: string?, fits: fun(value: any): boolean }
-
----@param name type
----@param what string
----@return kv.Field
-local function of_type(name, what) return { what = what, fits = function(value) return type(value) == name end } end
-
----@param min number
----@param max? integer  nil: any number from `min` on
----@return kv.Field
-local function number(min, max)
-  return {
-    what = max and ('a whole number from %d to %d'):format(min, max) or ('a number of at least %d'):format(min),
-    fits = function(value) return type(value) == 'number' and value >= min and (not max or value <= max and value % 1 == 0) end,
-  }
-end
-
----@param max integer
----@param what string
----@return kv.Field
-local function text(max, what)
-  return { what = ('%s of 1 to %d bytes'):format(what, max),
-    fits = function(value) return type(value) == 'string' and #value >= 1 and #value <= max end }
-end
-
--- Returns true for a list that is not empty, and whose items all fit.
----@param value any
----@param fits fun(item: any): boolean
----@return boolean
-local function is_list(value, fits)
-  if type(value) ~= 'table' then return false end
-  local count = 0
-  for _ in pairs(value) do count = count + 1 end
-  for i = 1, count do
-    if not fits(value[i]) then return false end
-  end
-  return count > 0
-end
-
--- Returns true for a table of 1 to `max` names whose values all fit.
----@param value any
----@param max integer
----@param fits fun(item: any): boolean
----@return boolean
-local function is_map(value, max, fits)
-  local count = 0
-  for name, item in pairs(type(value) == 'table' and value or {}) do
-    count = count + 1
-    if type(name) ~= 'string' or #name < 1 or #name > 63 or not fits(item) then return false end
-  end
-  return count >= 1 and count <= max
-end
-
-local voters, learners = number(1, PEERS_MAX), number(0, PEERS_MAX - 1)
-local leaders, replicas = number(1, 1000000), number(0, 1000000)
-local hook, switch, key = of_type('function', 'a function'), of_type('boolean', 'true or false'), text(KEY_BYTES_MAX, 'a key')
-local in_area = number(1, PEERS_MAX - 1)
-
----@param value any
----@return boolean  it is the count of learners in each area, or the counts of some areas
-local function is_for_areas(value) return in_area.fits(value) or is_map(value, PEERS_MAX, in_area.fits) end
-
-local FIELDS = {
-  name = text(100, 'a text'), scope = of_type('table', "a table such as { prefix = 'eu/' }"), params = of_type('table', 'a schema'),
-  may_hold = hook, may_lead = hook, may_learn = hook, prefer_replica = hook, prefer_leader = hook, split_at = hook, split_key = hook,
-  voters = voters, isolate = text(63, "a label's name"), exclusive = switch,
-  except = of_type('table', "a table such as { prefix = 'eu/' }"),
-  learners = { what = learners.what .. " or 'all'",
-    as_table = 'one label with a count from 1 to 8, such as { area = 1 } or { area = { us = 2, au = 1 } }',
-    fits = function(value) return value == 'all' or learners.fits(value) or is_map(value, 1, is_for_areas) end },
-  min_per = { what = 'one label with counts from 1 to 9 for its values, such as { zone = { a = 2, b = 1 } }',
-    fits = function(value) return is_map(value, 1, function(of_value) return is_map(of_value, PEERS_MAX, voters.fits) end) end },
-  max_per = { what = 'labels with counts from 1 to 9, such as { zone = 2 }',
-    fits = function(value) return is_map(value, 8, voters.fits) end },
-  together = switch, apart_from = text(100, "a rule's name"), moves = hook,
-  max_leaders = { what = leaders.what, as_table = 'labels with such counts, such as { host = 4 }',
-    fits = function(value) return leaders.fits(value) or is_map(value, 8, leaders.fits) end },
-  max_replicas = { what = replicas.what .. ', or a function', fits = function(value) return replicas.fits(value) or hook.fits(value) end },
-  merge = switch, balance = switch, scatter = switch, repair_first = switch, max_down_ms = number(0, DOWN_MS_MAX),
-  lowest_latency = { what = 'true', fits = function(value) return value == true end },
-  split = { what = 'false, or a table such as { max_bytes = 1e8 }',
-    fits = function(value) return value == false or type(value) == 'table' end },
-}
-local name_in_app = text(100, 'a name')
-local SCOPE_FIELDS = { namespace = text(64, "a namespace's name"), prefix = key, from = key, to = key,
-  prefixes = { what = ('a list of one or more keys of 1 to %d bytes'):format(KEY_BYTES_MAX),
-    fits = function(value) return is_list(value, key.fits) end },
-  table = name_in_app,
-  indexes = { what = 'a list of one or more names of indexes', fits = function(value) return is_list(value, name_in_app.fits) end },
-  tenant = { what = 'the first part of a key: a string of at most 255 bytes, a number or a boolean',
-    fits = function(value) return pcall(encode_parts, value) and #tostring(value) <= 255 end } }
-local SPLIT_FIELDS = { max_bytes = number(1024), max_keys = number(100), max_ops = number(1) }
 
 -- Returns how many characters must be added, removed or replaced to turn `a` into `b`.
 ---@param a string
@@ -172,13 +75,13 @@ end
 ---@param fields table<string, any>
 ---@return string
 local function suggest(name, fields)
-  if fields.split and SPLIT_FIELDS[name] then return ('write split = { %s = ... }'):format(name) end
+  if fields.split and known.split[name] then return ('write split = { %s = ... }'):format(name) end
   local names, nearest, least = {}, fields[name .. '_ms'] and name .. '_ms', 3
-  for known in pairs(fields) do names[#names + 1] = known end
+  for other in pairs(fields) do names[#names + 1] = other end
   table.sort(names)
-  for _, known in ipairs(names) do
-    local distance = files.distance(name:sub(1, 40):lower(), known)
-    if distance < least then nearest, least = known, distance end
+  for _, other in ipairs(names) do
+    local distance = files.distance(name:sub(1, 40):lower(), other)
+    if distance < least then nearest, least = other, distance end
   end
   return nearest and ('did you mean "%s"?'):format(nearest) or 'there are ' .. table.concat(names, ', ')
 end
@@ -232,7 +135,7 @@ local function check_scopes(rule, field)
   end
   local checked = {}
   for i, given in ipairs(list) do
-    check_fields(rule, 'a scope', given, SCOPE_FIELDS)
+    check_fields(rule, 'a scope', given, known.scope)
     if next(given) == nil then
       files.fail(rule, field, ('the scope is empty: name a namespace or keys, or leave it out%s'):format(
         field == 'scope' and ' for all keys' or ''))
@@ -312,8 +215,8 @@ local function check_rule(given, name, file, line_of)
   local function where(field) return ('%s:%d'):format(file, line_of(file, field)) end
   local rule = { name = name, file = file, given = given, where = where, scope = { from = '', text = '', bounds = {} } }
   if type(given) ~= 'table' then files.fail(rule, '', ('a rule must be a table, not %s'):format(show(given))) end
-  check_fields(rule, 'a rule', given, FIELDS)
-  check_fields(rule, 'split', given.split or {}, SPLIT_FIELDS)
+  check_fields(rule, 'a rule', given, known.rule)
+  check_fields(rule, 'split', given.split or {}, known.split)
   local scope = keys_of(check_scopes(rule, 'scope'), check_scopes(rule, 'except'), show)
   if not scope then files.fail(rule, 'except', 'the scope is empty: except leaves none of its keys') end
   rule.name, rule.scope = given.name or name, assert(scope)
