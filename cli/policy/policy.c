@@ -18,11 +18,12 @@ static int check(struct cli *cli, const char *path, const struct config *config)
                                           .instructions = config->policy.instructions };
     struct world *world;
     struct err e = { 0 };
-    struct buf report = { 0 };
+    struct buf report = { 0 }, printed = { 0 };
     if (world_open(&world, &e) != ERR_OK)
         return cli_fail(cli, CLI_FAILED, "%s", e.msg);
     struct value *params = config_load_params(config);
-    err_t rc = script_check(world_env(world), path, &limits, params, &report, &e);
+    err_t rc = script_check(world_env(world), path, &limits, params, &report, &printed, &e);
+    text_print(cli->err, buf_bytes(&printed));
     text_print(cli->out, buf_bytes(&report));
     int code = CLI_OK;
     if (rc != ERR_OK)
@@ -30,6 +31,7 @@ static int check(struct cli *cli, const char *path, const struct config *config)
             cli_fail(cli, rc == ERR_NOT_FOUND || rc == ERR_IO ? CLI_FAILED : CLI_NO, "%s", e.msg);
     value_free(params);
     buf_free(&report);
+    buf_free(&printed);
     world_close(world);
     return code;
 }

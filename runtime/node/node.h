@@ -28,6 +28,7 @@ struct txn_limits;
 struct node_options {
     struct env *env;
     struct logger *log;
+    struct buf *printed;                       /* as in struct script_config */
     const _Atomic uint64_t *log_lines_dropped; /* for the metrics; NULL: none are dropped */
     const struct engine_ops *engine;
     const struct config *config; /* copied */

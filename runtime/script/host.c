@@ -120,6 +120,7 @@ struct plan_task {
     uint64_t revision;         /* its stamp */
     struct err refusal;        /* why the bundle must not plan; ERR_OK: it may */
     const struct value *trial; /* the revision that plans instead of `bundle`; NULL: none */
+    uint64_t instructions;     /* of the plan and its guards */
     struct value question;     /* for the guards; nil: they do not run */
     void (*done)(void *user, const struct pd_plan *plan);
     void *user;
@@ -143,13 +144,17 @@ static void plan_run(struct script_task *task)
         script_policy_plan(p->bundle, &task->stop, p->view, &p->plan);
     p->plan.pd.revision = p->revision;
     p->plan.pd.elapsed_ns = env_now(task->host->env) - begin;
-    if (p->refusal.code == ERR_OK && p->question.kind != VALUE_NIL)
+    p->instructions = p->plan.pd.instructions;
+    if (p->refusal.code == ERR_OK && p->question.kind != VALUE_NIL) {
         script_policy_judge(p->bundle, &task->stop, p->view, &p->question, &p->plan);
+        p->instructions += p->bundle->state->instructions;
+    }
 }
 
 static void count_plan(struct script_stats *stats, const struct plan_task *p)
 {
     stats->plans++;
+    stats->instructions += p->instructions;
     stats->plan_errors += p->plan.pd.rc != ERR_OK;
     stats->budget_breaches += p->plan.pd.rc == ERR_BUDGET;
     stats->cancelled += p->plan.pd.rc == ERR_CANCELLED || p->plan.pd.rc == ERR_DEADLINE_EXCEEDED;

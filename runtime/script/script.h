@@ -69,6 +69,9 @@ struct script_config {
      * logged. `replicas` 0: no warnings. */
     struct pd_repair_config checks;
     const struct value *revision; /* as for script_host_use_revision() */
+    /* Gets the lines that policies print (policy/print.h). Only for simulations, which have one thread. NULL: print()
+     * does nothing. */
+    struct buf *printed;
 };
 
 /* Loads the first bundle. If the scripts in lua_dir are wrong, logs the error and loads the last good ones; if there
@@ -108,9 +111,10 @@ bool script_embedded(size_t i, const char **name, struct bytes *text);
 /* Returns true if an own file is meant to replace the shipped one of its name. */
 bool script_is_replacement(const char *name, struct bytes text);
 /* Checks a folder or one file as a node would, without a node (`flotilla policy check`). `params` may be NULL. Blocks.
- * Appends the result to `report`, as text for people. */
+ * Appends the result to `report`, as text for people. `printed`: as in struct script_config. */
 MUST_USE err_t script_check(struct env *env, const char *path, const struct script_limits *limits,
-                            const struct value *params, struct buf *report, struct err *e);
+                            const struct value *params, struct buf *report, struct buf *printed,
+                            struct err *e);
 
 struct script_bundle_info {
     char digest[65];    /* BLAKE2b-256 of the bundle, hex */
@@ -178,6 +182,7 @@ struct script_stats {
     uint64_t sessions;        /* consoles that are open now */
     uint64_t calls;           /* requests of scripts to the node */
     uint64_t plan_ns_last, plan_instructions_last;
+    uint64_t instructions; /* of all plans, with their guards */
 };
 /* Returns the digest of the active rules, by which nodes see whether they have the same (pd_rules.digest). 0: there are
  * no rules. SCRIPT_RULES_UNKNOWN: the user's scripts cannot be loaded, or `host` is NULL. */

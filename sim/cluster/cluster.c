@@ -367,6 +367,7 @@ static struct node_options make_node_options(struct machine *m)
     return (struct node_options){ .env = sim_world_env(m->world),
                                   .uses_relays = &m->cluster->uses_relays,
                                   .log = m->log,
+                                  .printed = m->cluster->config.printed,
                                   .engine = invariants_engine(m->cluster->config.invariants),
                                   .config = &m->config,
                                   .version = "sim",

@@ -37,6 +37,7 @@ struct sim_cluster_config {
     bool scripts;          /* nodes run the Lua policies; false: the built-in policy */
     bool gateway;          /* there is one besides the nodes: sim_cluster_gateway() */
     bool redis;            /* nodes serve the namespace "redis" with that protocol */
+    struct buf *printed;   /* receives what the policies of all nodes print; NULL: nothing does */
     FILE *trace;           /* receives a line per action and the nodes' logs; NULL: none */
     enum logger_level log; /* lowest log level in the trace */
     FILE *events;          /* receives every event (docs/internals/sim.md); NULL: none */

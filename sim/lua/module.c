@@ -43,6 +43,7 @@ struct lua_cluster {
     struct net_zone zones[CLIENTS]; /* of the clients; empty: not used yet */
     struct list commands;           /* commands.h */
     struct calls calls;
+    struct buf printed; /* by the policies, since the last call of printed() */
     struct founding founders[FOUNDERS_MAX];
 };
 
@@ -132,6 +133,15 @@ static int l_hash(lua_State *L)
     snprintf(text, sizeof text, "%016llx",
              (unsigned long long)sim_cluster_hash(check_cluster(L)->c));
     lua_pushstring(L, text);
+    return 1;
+}
+
+/* printed() -> the lines that the policies have printed since the last call. */
+static int l_printed(lua_State *L)
+{
+    struct buf *printed = &check_cluster(L)->printed;
+    values_push_bytes(L, buf_bytes(printed));
+    buf_clear(printed);
     return 1;
 }
 
@@ -718,6 +728,7 @@ static int l_new(lua_State *L)
     list_init(&self->commands);
     luaL_getmetatable(L, META);
     lua_setmetatable(L, -2);
+    config.printed = &self->printed;
     self->c = sim_cluster_new(&config);
     for (unsigned i = 0; i < config.nodes; i++)
         sim_cluster_keep_down(self->c, i);
@@ -735,6 +746,7 @@ static int l_close(lua_State *L)
     sim_cluster_free(self->c);
     self->c = NULL;
     commands_free(&self->commands);
+    buf_free(&self->printed);
     /* the loads are freed after the cluster: as long as it exists, their operations may be in progress */
     for (unsigned i = 0; i < self->load_count; i++)
         load_free(self->loads[i]);
@@ -768,6 +780,7 @@ static const luaL_Reg methods[] = {
     { "run", l_run },
     { "now", l_now },
     { "hash", l_hash },
+    { "printed", l_printed },
     { "write", l_write },
     { "remove", l_remove },
     { "slow", l_slow },

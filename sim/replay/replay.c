@@ -24,6 +24,7 @@ struct sim_replay {
     struct pd *pd;
     struct script_host *scripts;
     struct script_limits limits;
+    struct buf printed;             /* since the last request replay.printed */
     uint32_t interval_ms;           /* as captured */
     struct value revision, *params; /* a revision that only has these parameters */
 };
@@ -66,7 +67,8 @@ static err_t load_scripts(struct sim_replay *r, const struct value *required, st
                                           .watch = true,
                                           .policy = r->limits,
                                           .params = value_new(VALUE_MAP),
-                                          .revision = &r->revision };
+                                          .revision = &r->revision,
+                                          .printed = &r->printed };
     struct script_host *host;
     struct script_bundle_info info;
     struct pd_policy policy;
@@ -112,14 +114,17 @@ static uint64_t run_to_plan(struct sim_replay *r, uint64_t ns)
 REQUEST(run)
 {
     struct pd_stats stats;
+    struct script_stats before, after;
     uint64_t ns = (uint64_t)(number_within(in, "ms", 0, 0, 1e10) * (double)MS), left_ns = 0;
     pd_replay_set_rules(r->cluster, script_host_rules_digest(r->scripts));
     pd_replay_set_interval(r->cluster,
                            (uint32_t)number_within(in, "interval_ms", 0, r->interval_ms, 1e6));
+    script_host_stats(r->scripts, &before);
     if (value_get_bool(in, "stops_at_plan", false))
         left_ns = run_to_plan(r, ns);
     else
         sim_world_run_for(r->world, ns);
+    script_host_stats(r->scripts, &after);
     pd_stats(r->pd, &stats);
     value_put_map(ret);
     value_set_number(ret, "now_ms", (double)env_wall(r->env) / (double)MS);
@@ -127,8 +132,16 @@ REQUEST(run)
     value_set_number(ret, "plans", (double)stats.plans);
     value_set_number(ret, "failed", (double)stats.failed);
     value_set_number(ret, "accepted", (double)stats.accepted);
+    value_set_number(ret, "instructions", (double)(after.instructions - before.instructions));
     pd_damping_describe(r->pd, /* max */ 1, value_set(ret, "paused"));
     pd_replay_take_changes(r->cluster, value_set(ret, "changes"));
+    return ERR_OK;
+}
+
+REQUEST(take_printed)
+{
+    value_put_bytes(ret, buf_bytes(&r->printed));
+    buf_clear(&r->printed);
     return ERR_OK;
 }
 
@@ -303,6 +316,7 @@ err_t sim_replay_call(struct sim_replay *r, const char *name, const struct value
                         struct err *e);
     } requests[] = {
         { "replay.run", run },
+        { "replay.printed", take_printed },
         { "replay.hurry", hurry },
         { "replay.describe", describe },
         { "replay.scopes", list_scopes },
@@ -404,5 +418,6 @@ void sim_replay_close(struct sim_replay *r)
     pd_replay_free(r->cluster);
     sim_world_close(r->world);
     value_put_nil(&r->revision);
+    buf_free(&r->printed);
     free(r);
 }

@@ -14,6 +14,7 @@
 #include "sandbox/marshal.h"
 #include "params.h"
 #include "policy.h"
+#include "print.h"
 #include "rules.h"
 #include "view.h"
 
@@ -127,23 +128,13 @@ static void explain_pasted_text(struct err *e)
 
 /* ---- Compile and lint ---------------------------------------------------------------------- */
 
-/* Returns true if file number `i` has the text of a shipped file. lint_test.c compiles and lints those. */
-static bool has_shipped_text(const struct script_sources *sources, size_t i)
-{
-    const char *name;
-    struct bytes text;
-    for (size_t k = 0; script_embedded(k, &name, &text); k++)
-        if (bytes_equal(text, script_sources_text(sources, i)))
-            return true;
-    return false;
-}
-
-/* Compiles the user's files, so that syntax errors are found before any file runs. */
+/* Compiles the user's files, so that syntax errors are found before any file runs. lint_test.c compiles and
+ * lints the shipped ones. */
 static int compile_own(lua_State *L)
 {
     struct script_bundle *b = lua_touserdata(L, 1);
     for (size_t i = 0; i < script_sources_count(b->sources); i++) {
-        if (has_shipped_text(b->sources, i))
+        if (!script_sources_is_users(b->sources, script_sources_name(b->sources, i)))
             continue;
         char chunk[520]; /* a path has at most 511 bytes */
         snprintf(chunk, sizeof chunk, "@%s", script_sources_name(b->sources, i));
@@ -161,7 +152,7 @@ static err_t lint_own(struct script_bundle *b, struct err *e)
 {
     struct script_finding f;
     for (size_t i = 0; i < script_sources_count(b->sources); i++) {
-        if (has_shipped_text(b->sources, i))
+        if (!script_sources_is_users(b->sources, script_sources_name(b->sources, i)))
             continue;
         struct bytes text = script_sources_text(b->sources, i);
         size_t len;
@@ -380,6 +371,8 @@ static int load_all(lua_State *L)
     struct loading *loading = lua_touserdata(L, 1);
     struct script_sources *sources = loading->b->sources;
     script_object_open(L);
+    if (loading->b->printed != NULL)
+        lua_register(L, "print", script_print);
     set_main_policy(L, "pd.lua");
     lua_settop(L, 0);
     for (size_t i = 0; i < script_sources_count(sources); i++) {
@@ -742,6 +735,7 @@ static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, st
     struct script_plan plan = { 0 };
     if (script_view_sample(&view) != ERR_OK)
         return err_set(e, ERR_NOMEM, "no memory for a dry run");
+    size_t printed_len = b->printed != NULL ? b->printed->len : 0;
     script_policy_plan(b, stop, view, &plan);
     err_t rc = plan.pd.rc;
     struct err hook = { 0 };
@@ -757,6 +751,8 @@ static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, st
         bool quotes_source = strchr(why, '\n') != NULL; /* the remark must not look like code */
         err_set(e, rc, "%s%s(in the dry run over a small made-up view)", why,
                 quotes_source ? "\n" : " ");
+    } else if (b->printed != NULL && !b->is_check) {
+        b->printed->len = printed_len; /* made-up stores would be mistaken for the cluster's */
     }
     b->check_instructions = plan.pd.instructions;
     b->check_proposals = plan.pd.count;
@@ -855,6 +851,7 @@ err_t script_bundle_complete(const struct script_bundle *given, const struct scr
     err_t rc = script_state_open(&config, &b->state, e);
     if (rc == ERR_OK) {
         b->state->sources = b->sources;
+        b->state->out = b->printed;
         rc = check_bundle(b, stop, params, old, e);
     }
     b->preferred = NULL; /* these belong to the caller */

@@ -240,7 +240,8 @@ static void lint_ids(const struct script_sources *s, const char *file, struct bu
 }
 
 err_t script_check(struct env *env, const char *path, const struct script_limits *limits,
-                   const struct value *params, struct buf *report, struct err *e)
+                   const struct value *params, struct buf *report, struct buf *printed,
+                   struct err *e)
 {
     struct script_sources *sources = NULL;
     struct script_bundle *b = NULL;
@@ -248,9 +249,14 @@ err_t script_check(struct env *env, const char *path, const struct script_limits
     const char *file = script_sources_is_folder(env, path) ? NULL : name_in_bundle(path);
     err_t rc = file != NULL ? read_with_file(env, path, file, &sources, e)
                             : script_sources_read(env, path, &sources, e);
+    const struct script_bundle given = { .sources = sources,
+                                         .generation = 1,
+                                         .printed = printed,
+                                         .is_check = true,
+                                         .preferred = file,
+                                         .required = params };
     if (rc == ERR_OK)
-        rc = script_bundle_build(sources, limits, /* stop */ NULL, /* generation */ 1, file, params,
-                                 /* old */ NULL, &b, e);
+        rc = script_bundle_complete(&given, limits, /* stop */ NULL, params, /* old */ NULL, &b, e);
     struct buf periodic = { 0 };
     if (rc == ERR_OK)
         rc = script_periodic_check(b->sources, limits, /* stop */ NULL, &periodic, e);

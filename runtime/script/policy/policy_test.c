@@ -23,7 +23,7 @@ static int check_folder(struct env *env, const char *folder)
             struct err e = { 0 };
             struct buf report = { 0 };
             snprintf(path, sizeof path, "%s/%s", dir, entries[i]->d_name);
-            CHECK_OK(script_check(env, path, &limits, NULL, &report, &e), e);
+            CHECK_OK(script_check(env, path, &limits, NULL, &report, NULL, &e), e);
             print_message("%.*s", (int)report.len, (const char *)report.data);
             CHECK(report.len > 0);
             buf_free(&report);
@@ -59,10 +59,11 @@ TEST(policy_check_refuses_broken_scripts)
                              "  plan = function(view) return view.x end }"),
                        &e),
         e);
-    CHECK_EQ(script_check(world_env(world), path, &limits, NULL, &report, &e), ERR_SCRIPT);
+    CHECK_EQ(script_check(world_env(world), path, &limits, NULL, &report, NULL, &e), ERR_SCRIPT);
     CHECK_CONTAINS(e.msg, "mine.lua:2: a view has no field \"x\"");
-    CHECK_EQ(script_check(world_env(world), "/nowhere/at/all.lua", &limits, NULL, &report, &e),
-             ERR_NOT_FOUND);
+    CHECK_EQ(
+        script_check(world_env(world), "/nowhere/at/all.lua", &limits, NULL, &report, NULL, &e),
+        ERR_NOT_FOUND);
     CHECK_EQ(report.len, 0);
     world_close(world);
     free(dir);

@@ -455,6 +455,16 @@ bool script_sources_is_own(const struct script_sources *s, size_t i)
     return s->files[i].is_own;
 }
 
+bool script_sources_is_users(const struct script_sources *s, const char *name)
+{
+    const struct file *file = bsearch(name, s->files, s->count, sizeof *s->files, compare_name);
+    struct bytes text;
+    for (size_t i = 0; file != NULL && file->is_own && script_embedded(i, &name, &text); i++)
+        if (bytes_equal(text, buf_bytes(&file->text)))
+            return false;
+    return file != NULL && file->is_own;
+}
+
 bool script_sources_is_namesake(const struct script_sources *s, const char *name)
 {
     char aside[sizeof ASIDE + PATH_BYTES];

@@ -67,6 +67,8 @@ const char *script_sources_name(const struct script_sources *s, size_t i);
 struct bytes script_sources_text(const struct script_sources *s, size_t i);
 /* Returns true if file number `i` is the user's, false if it is a shipped one. */
 bool script_sources_is_own(const struct script_sources *s, size_t i);
+/* Returns true if the file `name` is the user's, and no unchanged copy of a shipped one. */
+bool script_sources_is_users(const struct script_sources *s, const char *name);
 /* Returns true if the own file `name` has the name of a shipped file, but does not replace it. */
 bool script_sources_is_namesake(const struct script_sources *s, const char *name);
 bool script_sources_is_full_copy(const struct script_sources *s);

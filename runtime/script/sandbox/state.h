@@ -86,6 +86,7 @@ struct script_state {
     const struct script_sources *sources; /* where require() finds modules; borrowed */
     /* source text of a chunk that is not a file, such as a statement of a console: error messages quote its lines */
     struct bytes chunk_source;
+    bool blames;                  /* errors begin with the user's innermost line (blame.h) */
     bool hides_sources;           /* error messages quote no lines of `sources` */
     struct script_caller *caller; /* for host.call(); NULL: the script cannot send requests */
     /* the stores and regions that a policy sees; valid only while the policy computes its proposals */
