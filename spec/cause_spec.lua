@@ -1,6 +1,12 @@
 local cause = require 'lib.cause'
 
-describe('the cause of a proposal', function()
+it('the cause of a proposal is its file, whatever the reason says', function()
+  assert.same({ 'rule eu/west', true }, { cause('rule x prefers it', 'rules/eu/west.lua') })
+  assert.same({ 'rules a, b', true }, { cause('', 'rules/a.lua, rules/b.lua') })
+  assert.same({ 'passes/mine.lua', false }, { cause('my rule of thumb', 'passes/mine.lua') })
+end)
+
+describe('the cause of a proposal without a file', function()
   it('is the rules that its reason names', function()
     assert.same({ 'rule eu-2', true }, { cause 'store 3 is forbidden by rule eu-2 (may_hold)' })
     assert.same({ 'rules a, b', true }, { cause 'rules a, b prefer store 1 to store 2' })

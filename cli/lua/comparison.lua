@@ -76,7 +76,7 @@ local function scope_of(runs, key)
 end
 
 --- Counts the changes of both policies by their causes. A rule can also prevent changes, or make a pass cause them. So
---- those whose reasons name no rule are counted for each scope.
+--- those that no rule wants are counted for each scope.
 ---@param runs kv.Run[]  in force, new
 ---@param ms number
 ---@return kv.CauseRow[]
@@ -85,7 +85,7 @@ local function differences_of(runs, ms)
   for i, side in ipairs { 'in_force', 'new' } do
     for _, change in ipairs(runs[i].player.changes) do
       if change.ms > ms then break end
-      local cause, is_rule = cause_of(change.reason)
+      local cause, is_rule = cause_of(change.reason, change.file)
       local kind, scope = measure.COUNT_OF[change.kind], not is_rule and scope_of(runs, change.start_key) or nil
       local name = table.concat({ kind, cause, scope }, '\n')
       if not by_name[name] then

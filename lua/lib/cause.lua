@@ -1,12 +1,24 @@
 -- flotilla: lib/cause.lua
 
---- Returns what is behind a proposal, so that proposals can be counted by it: the rules that its reason names, such as
---- 'rule eu'. For any other reason it is the first clause without its numbers, which stands for one decision of a pass.
+--- A policy that does not use today's lib/round.lua may give no file. Its proposals are told apart by the first clause of
+--- the reason, without its numbers.
 ---@param reason string
 ---@return string cause
 ---@return boolean is_rule
-return function(reason)
+local function guess(reason)
   local clause = reason:match '^[^;]*'
   local rules = clause:match '^(rules .-) prefer ' or clause:gsub('%f[%w]a rule ', ''):match '%f[%w]rule [^%s,:()]+'
   return rules or clause:gsub('%d[%d.]*', '#'), rules ~= nil
+end
+
+--- Returns what is behind a proposal, so that proposals can be counted by it: 'rule eu', 'rules a, b', or the file of a pass.
+---@param reason string
+---@param file? string  of the proposal
+---@return string cause
+---@return boolean is_rule
+return function(reason, file)
+  if not file or file == '' then return guess(reason) end
+  if not file:find '^rules/' then return file, false end
+  local names, count = file:gsub('rules/(.-)%.lua', '%1')
+  return (count > 1 and 'rules ' or 'rule ') .. names, true
 end

@@ -79,8 +79,9 @@ function modules(folder) end
 --- Only in `now`: what transfers have brought since the store last had about its share.
 ---@field brought? table<'leaders'|'ops_per_s', { amount: number, cause: kv.Cause? }>
 
----@class kv.Cause a rule, or a reason of a pass, with its accepted proposals
----@field name string such as 'rule eu'
+---@class kv.Cause a rule or a pass, with its accepted proposals
+---@field name string such as 'rule eu' or 'passes/load.lua'
+---@field file? string as in its proposals
 ---@field is_rule boolean
 ---@field reason string the latest one
 ---@field at_ms number of the latest one

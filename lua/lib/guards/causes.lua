@@ -17,6 +17,8 @@ local SUMS = { 'moves', 'transfers', 'splits', 'merges', 'moved_bytes', 'moved_o
 ---@class kv.Accepted an accepted proposal, and its region at that time
 ---@field kind string
 ---@field reason string
+---@field file? string  of the proposal, as is `boundary`
+---@field boundary? boolean
 ---@field region kv.U64
 ---@field version kv.U64
 ---@field from kv.U64  0: none
@@ -133,12 +135,12 @@ end
 
 -- ---- Counting ----
 
---- Returns the cause of a reason. A new one may replace the one that has rested longest.
+--- Returns the cause of a change. A new one may replace the one that has rested longest.
 ---@param tally kv.GuardTally
----@param reason string
+---@param change kv.Accepted
 ---@return kv.Cause
-local function find_cause(tally, reason)
-  local name, is_rule = cause_of(reason)
+local function find_cause(tally, change)
+  local name, is_rule = cause_of(change.reason, change.file)
   if tally.causes[name] then return tally.causes[name] end
   local count, oldest = 0, nil
   for _, cause in pairs(tally.causes) do
@@ -146,7 +148,7 @@ local function find_cause(tally, reason)
     if not oldest or cause.at_ms < oldest.at_ms then oldest = cause end
   end
   if oldest and count >= CAUSES_MAX then tally.causes[oldest.name] = nil end
-  tally.causes[name] = zeroed { name = name, is_rule = is_rule }
+  tally.causes[name] = zeroed { name = name, is_rule = is_rule, file = change.file }
   return tally.causes[name]
 end
 
@@ -213,14 +215,21 @@ local function bring(tally, change, cause)
   end
 end
 
+--- A folder with an earlier lib/round.lua says so only in the reason.
+---@param split kv.Accepted
+---@return boolean
+local function is_boundary(split)
+  if split.file then return split.boundary == true end
+  return (split.reason:find 'wants a boundary' or split.reason:find '^namespaces keep delaying') ~= nil
+end
+
 ---@param tally kv.GuardTally
 ---@param change kv.Accepted
 ---@param at_ms number
 local function count_change(tally, change, at_ms)
-  local cause, kind = find_cause(tally, change.reason), change.kind
+  local cause, kind = find_cause(tally, change), change.kind
   cause.reason, cause.at_ms, cause[COUNTS[kind]] = change.reason, at_ms, cause[COUNTS[kind]] + 1
-  local is_wanted = change.reason:find 'wants a boundary' or change.reason:find '^namespaces keep delaying'
-  if kind == 'split' and change.ops_per_s < QUIET_OPS and not is_wanted then
+  if kind == 'split' and change.ops_per_s < QUIET_OPS and not is_boundary(change) then
     cause.quiet_splits = cause.quiet_splits + 1
     if change.bytes < TINY_BYTES then cause.tiny_splits = cause.tiny_splits + 1 end
   end

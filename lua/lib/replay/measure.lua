@@ -131,7 +131,7 @@ function measure.total(player, ms)
   played.busiest = { mean_ops_per_s = 0, peak_ops_per_s = 0 }
   for _, change in ipairs(player.changes) do
     if change.ms > ms then break end
-    local count, cause = measure.COUNT_OF[change.kind], cause_of(change.reason)
+    local count, cause = measure.COUNT_OF[change.kind], cause_of(change.reason, change.file)
     played[count], played.causes[cause] = played[count] + 1, (played.causes[cause] or 0) + 1
     if change.kind == 'move' and change.to then played.bytes = played.bytes + change.bytes end
   end
