@@ -56,8 +56,9 @@ describe('the guard of regions', function()
 end)
 
 describe('a trial', function()
-  local view, question, stores, harm
-  package.loaded['guards.made_up'] = { doc = 'x', lasting_ms = 20000, harm = function() return harm end }
+  local view, question, stores, harm, digest
+  package.loaded['guards.made_up'] = { doc = 'x', lasting_ms = 20000,
+    harm = function(before, now) return harm or now.regions > 1000 + before.regions and 'more' or nil end }
 
   local function add_store()
     stores[#stores + 1] = { id = u64(#stores + 1), state = 'up', flags = {}, labels = {}, available_bytes = 1, capacity_bytes = 1,
@@ -75,18 +76,19 @@ describe('a trial', function()
     local verdict
     for _ = 1, seconds / 10 do
       view.now, view.session_ms = view.now + 10000, view.session_ms + 10000
-      verdict = judge(view, question, '', { ['guards/made_up.lua'] = false }, pcall, function(f, ...) return f(...) end)
+      verdict = judge(view, question, digest, { ['guards/made_up.lua'] = false }, pcall, function(f, ...) return f(...) end)
       question.memory, question.passed_ms = verdict.memory, 10000
     end
     return verdict
   end
 
   before_each(function()
-    stores, harm = {}, nil
+    stores, harm, digest = {}, nil, ''
     add_store()
     view = { now = 0, session_ms = 60000, pause_ms = 0, region_count = 10, trace = {},
       stores = function() return each(stores) end, regions = function() return each {} end }
-    question = { stamp = 1, trial_ms = 60000, next_id = 1, passed_ms = 10000, changes = {}, split_by_hand = {} }
+    question = { stamp = 1, is_pushed = true, baseline = 0, trial_ms = 60000, next_id = 1, passed_ms = 10000, changes = {},
+      split_by_hand = {} }
   end)
 
   it('does not count a pause', function()
@@ -106,6 +108,75 @@ describe('a trial', function()
     assert.equal('guard made_up: bad', run(30).rollback)
     harm = nil
     assert.equal('guard made_up: bad', run(60).rollback)
+  end)
+
+  --- Puts a revision in force.
+  local function revise(trial_ms, baseline)
+    question.stamp, question.trial_ms, question.baseline = question.stamp + 1, trial_ms, baseline
+  end
+
+  it('inherits the baseline of a running one, after a time in which it can end that harm', function()
+    run(10)
+    view.region_count, question.next_id = 2000, 2000
+    run(10)
+    revise(60000, 0)
+    local verdict = run(120)
+    assert.same({ 'more', 0, 1 }, { verdict.report.guards[1].harm, verdict.report.baseline, verdict.memory.trial.first_id })
+    assert.is_nil(verdict.rollback)
+    assert.equal('guard made_up: more', run(20).rollback)
+  end)
+
+  it('passes if it ends the harm that it has inherited', function()
+    harm = 'bad'
+    run(20)
+    revise(60000, 0)
+    run(100)
+    harm = nil
+    assert.is_true(run(10).report.has_passed)
+  end)
+
+  it('gets no grace for harm of its own, and does not cut short the trial that it continues', function()
+    question.trial_ms = 600000
+    run(10)
+    revise(60000, 0)
+    assert.equal(600000, run(10).report.trial_left_ms)
+    harm = 'bad'
+    assert.equal('guard made_up: bad', run(30).rollback)
+  end)
+
+  it('has a baseline of its own if a revision was accepted since the last run', function()
+    run(10)
+    view.region_count = 2000
+    revise(60000, 2)
+    assert.is_true(run(80).report.has_passed)
+  end)
+
+  it('is not begun again by a reload of the folders', function()
+    question.is_pushed = false
+    run(40)
+    digest = 'second'
+    assert.equal(30000, run(10).report.trial_left_ms)
+    run(30)
+    digest = 'third'
+    assert.is_nil(run(10).report.trial_left_ms)
+  end)
+
+  it('is not failed by earlier harm, whose alert lasts as long as it does', function()
+    question.trial_ms = 0
+    run(10)
+    view.region_count = 2000
+    assert.equal(1, run(30).harms)
+    revise(0, 1)
+    assert.equal(1, run(10).harms)
+    revise(60000, 2)
+    local verdict = run(100)
+    assert.same({ 'more', true }, { verdict.report.guards[1].harm, verdict.report.has_passed })
+    view.region_count = 10
+    assert.equal(0, run(60).harms)
+    view.region_count = 2000 -- it was only hidden
+    assert.equal(1, run(30).harms)
+    view.region_count = 10
+    assert.is_nil(run(700).memory.earlier)
   end)
 
   it('allows the splits that new data needs', function()

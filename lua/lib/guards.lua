@@ -8,23 +8,22 @@
 -- writes each change of the memory, so that must not change while nothing happens.
 
 local causes = require 'lib.guards.causes'
+local earlier = require 'lib.guards.earlier'
 local facts = require 'lib.guards.facts'
 local files = require 'lib.guards.files'
+local trials = require 'lib.guards.trial'
 
 local REPORTS_MS = 15000  -- until a new PD leader knows the leaders, and which stores are down
 local MISSED_MS = 45000   -- and until it has looked for changes that were not counted
 local RENEW_MS = 86400000 -- `before` gets no older while all is well
-local PASSED_MAX_MS = 60000 -- a longer gap between two runs does not count for a trial
-local OVERTIME_MS = 900000 -- in this time the ration allows four times as many regions
 local UNDONE_MS, BY_HAND_MAX = 3600000, 64
 local NEW_CLUSTER_REGIONS = 6
-local NEEDED_BYTES_MIN = 2 ^ 25 -- new data needs no smaller regions
-local RATION_MIN, REGIONS_PER_RATION = 8, 24 -- splits from one run to the next: a quarter more regions in a minute
 
 ---@class kv.GuardQuestion
 ---@field stamp kv.U64  of the revision
 ---@field is_pushed boolean
 ---@field trial_ms number  0: it has no trial
+---@field baseline? number  the revision that a rollback restores
 ---@field next_id kv.U64  later regions have at least this id
 ---@field memory? kv.GuardMemory
 ---@field passed_ms number  since the last run, as are the next three
@@ -39,7 +38,8 @@ local RATION_MIN, REGIONS_PER_RATION = 8, 24 -- splits from one run to the next:
 ---@field tally kv.GuardTally
 ---@field since table<string, number>  guard -> since when it returns harm
 ---@field found table<string, string>  guard -> the first harm of this policy that has lasted
----@field trial? { left_ms: number, first_id: kv.U64 }  `left_ms` is negative in overtime
+---@field earlier? kv.EarlierHarm
+---@field trial? kv.GuardTrial
 ---@field has_passed? boolean
 ---@field undone? { first_id: kv.U64, end_id: kv.U64, at_ms: number }  the regions of a trial that was not passed
 ---@field by_hand? { first_id: kv.U64, last_id: kv.U64 }[]  but an administrator has made these
@@ -55,22 +55,31 @@ local RATION_MIN, REGIONS_PER_RATION = 8, 24 -- splits from one run to the next:
 ---@class kv.GuardReport
 ---@field guards? kv.GuardRow[]
 ---@field trial_left_ms? number
+---@field baseline? number  the revision that a rollback restores, if the trial continues another one
 ---@field has_passed? boolean  its trial; false: the overtime has run out
 ---@field error? string  no guard has run
 
---- Returns the memory for a policy that has just come into force.
+--- Returns the memory for a policy that has just come into force: a revision, or a reload of the nodes' folders.
 ---@param question kv.GuardQuestion
 ---@param policy string
 ---@param now kv.Facts
+---@param is_informed boolean
 ---@return kv.GuardMemory
-local function begin(question, policy, now)
+local function begin(question, policy, now, is_informed)
   local old = question.memory
-  local memory = { policy = policy, before = facts.to_keep(now), tally = causes.new(now), since = {}, found = {} }
-  if old then memory.undone, memory.by_hand = old.undone, old.by_hand end
+  local is_reload = old and old.policy:match '^%S+' == tostring(question.stamp)
+  if old and trials.is_continued(old.trial, question) then
+    if not is_reload then old.trial, old.found = trials.begin(question, old), {} end
+    old.policy = policy
+    return old
+  end
+  local memory = { policy = policy, before = facts.to_keep(now), is_early = not is_informed or nil, tally = causes.new(now), since = {},
+    found = {}, trial = not is_reload and trials.begin(question) or nil }
+  if old then memory.undone, memory.by_hand, memory.earlier = old.undone, old.by_hand, earlier.keep(old) end
   if old and old.trial then
     memory.undone = { first_id = (old.undone or old.trial).first_id, end_id = question.next_id, at_ms = now.at_ms }
   end
-  if question.trial_ms > 0 then memory.trial = { left_ms = question.trial_ms, first_id = question.next_id } end
+  question.changes = {} -- those of the policy before
   return memory
 end
 
@@ -142,26 +151,18 @@ local function ask(file, memory, now)
   return row
 end
 
---- Counts the time of a trial. It has overtime while a guard suspects harm, the ration may hide some, or a rollback is due.
+--- Asks again the guards that have found harm before the baseline was taken.
 ---@param memory kv.GuardMemory
----@param question kv.GuardQuestion
-local function advance_trial(memory, question)
-  local trial = assert(memory.trial)
-  local is_open = next(memory.since) or next(memory.found) or question.has_held_splits
-  trial.left_ms = trial.left_ms - math.min(question.passed_ms, PASSED_MAX_MS)
-  if trial.left_ms <= (is_open and -OVERTIME_MS or 0) then memory.trial, memory.has_passed = nil, not is_open end
-end
-
---- Returns the splits that a trial may make until the next run. Those that new data needs come on top of the ration.
----@param memory kv.GuardMemory
+---@param changes kv.Accepted[]
+---@param guards kv.GuardFile[]
+---@param rows kv.GuardRow[]
 ---@param now kv.Facts
----@return integer
-local function allowed_splits(memory, now)
-  local before = memory.before
-  local region_bytes = math.max(before.bytes / math.max(before.regions, 1), NEEDED_BYTES_MIN)
-  local needed = memory.is_early and 0 or math.floor((now.bytes - before.bytes) / region_bytes + 0.5)
-  local missing = math.max(0, needed - math.max(0, now.regions - before.regions))
-  return math.max(RATION_MIN, math.ceil(before.regions / REGIONS_PER_RATION)) + missing
+local function follow_earlier(memory, changes, guards, rows, now)
+  local kept = assert(memory.earlier)
+  causes.forget(kept.tally, now)
+  causes.count(kept.tally, changes, now)
+  local explained = causes.explain(kept.tally, now)
+  earlier.report(memory, rows, function(i) return ask(guards[i], kept, explained) end, now.at_ms)
 end
 
 ---@param memory kv.GuardMemory
@@ -171,10 +172,11 @@ end
 ---@return { memory: kv.GuardMemory, report: kv.GuardReport, harms: integer, is_calm: boolean?, splits: integer?, rollback: string? }
 local function verdict_of(memory, question, rows, now)
   local trial = memory.trial
-  local report = { guards = rows, trial_left_ms = trial and math.max(0, trial.left_ms), has_passed = memory.has_passed }
+  local report = { guards = rows, trial_left_ms = trial and math.max(0, trial.left_ms), has_passed = memory.has_passed,
+    baseline = trial and trial.inherited and trial.baseline }
   local verdict = { memory = memory, report = report, harms = 0 }
   verdict.is_calm = rows[1] and not (trial or next(memory.since) or question.changes[1]) -- the next run may wait longer
-  if trial then verdict.splits = allowed_splits(memory, now) end
+  if trial then verdict.splits = trials.allowed_splits(memory, now) end
   for _, row in ipairs(rows) do
     if row.harm then verdict.harms = verdict.harms + 1 end
     if row.found and trial then verdict.rollback = verdict.rollback or ('guard %s: %s'):format(row.name, row.found) end
@@ -192,11 +194,7 @@ return function(view, question, digest, paths, protect, isolate)
   local policy = tostring(question.stamp) .. (question.is_pushed and '' or ' ' .. digest)
   local memory, now, rows = question.memory, facts.of(view), {}
   local is_informed = view.session_ms >= REPORTS_MS
-  if not memory or memory.policy ~= policy then
-    memory = begin(question, policy, now)
-    memory.is_early = not is_informed or nil
-    question.changes, question.passed_ms = {}, 0 -- those of the policy before
-  end
+  if not memory or memory.policy ~= policy then memory, question.passed_ms = begin(question, policy, now, is_informed), 0 end
   if is_informed then
     if memory.is_early then complete_before(memory, now) end
     forget_old(memory, now)
@@ -205,9 +203,11 @@ return function(view, question, digest, paths, protect, isolate)
   causes.count(memory.tally, question.changes, now)
   if is_informed then
     count_missed(view, memory, now, protect)
-    local explained = causes.explain(memory.tally, now)
-    for i, file in ipairs(files.load(paths, protect, isolate)) do rows[i] = ask(file, memory, explained) end
-    if memory.trial and view.pause_ms == 0 then advance_trial(memory, question) end
+    local guards, explained = files.load(paths, protect, isolate), causes.explain(memory.tally, now)
+    for i, file in ipairs(guards) do rows[i] = ask(file, memory, explained) end
+    trials.excuse(memory, rows)
+    if memory.earlier then follow_earlier(memory, question.changes, guards, rows, now) end
+    if memory.trial and view.pause_ms == 0 then trials.advance(memory, question) end
   end
   memory.by_hand = (memory.trial or memory.undone) and with_ids(memory.by_hand or {}, question.split_by_hand)
   view.trace.undone, view.trace.by_hand = memory.undone, memory.by_hand -- for passes/merges.lua

@@ -1,0 +1,79 @@
+-- flotilla: lib/guards/trial.lua
+--
+-- The clock of a trial, and its ration of splits. The baseline is the last revision that was accepted: one without a
+-- trial, or one whose trial has ended. Trials that follow each other share it.
+--
+--   revision   1 accepted     2 --trial     3 --trial     a guard finds harm     4 = 1
+--   `before`              taken here ............ inherited ............ |
+
+local trial = {}
+
+local PASSED_MAX_MS = 60000 -- a longer gap between two runs does not count
+local OVERTIME_MS = 900000 -- in this time the ration allows four times as many regions
+local GRACE_MS = 120000 -- a correction may take so long to end the harm that it has inherited: regions have cooldowns
+local NEEDED_BYTES_MIN = 2 ^ 25 -- new data needs no smaller regions
+local RATION_MIN, REGIONS_PER_RATION = 8, 24 -- splits from one run to the next: a quarter more regions in a minute
+
+---@class kv.GuardTrial
+---@field left_ms number  negative in overtime
+---@field first_id kv.U64  the regions that it has made have at least this id
+---@field baseline? number  the revision that a rollback restores; a PD leader of release 0.6 does not note it
+---@field inherited? { harms: table<string, true>, grace_ms: number }  from the trial that this one has replaced
+
+--- Returns true if a new policy goes on with the trial in the memory.
+---@param running? kv.GuardTrial
+---@param question kv.GuardQuestion
+---@return boolean
+function trial.is_continued(running, question)
+  return running ~= nil and question.trial_ms > 0 and (running.baseline or question.baseline) == question.baseline
+end
+
+--- Returns the trial of a new revision, if it has one. It does not cut short the one that it continues.
+---@param question kv.GuardQuestion
+---@param continued? kv.GuardMemory
+---@return kv.GuardTrial?
+function trial.begin(question, continued)
+  if question.trial_ms == 0 then return nil end
+  local new = { left_ms = question.trial_ms, first_id = question.next_id, baseline = question.baseline }
+  if continued then
+    new.left_ms, new.first_id = math.max(new.left_ms, continued.trial.left_ms), continued.trial.first_id
+    new.inherited = { harms = {}, grace_ms = GRACE_MS }
+    for name in pairs(continued.since) do new.inherited.harms[name] = true end
+  end
+  return new
+end
+
+--- Keeps inherited harm from causing a rollback before the new revision could end it. Its alert stays.
+---@param memory kv.GuardMemory
+---@param rows kv.GuardRow[]
+function trial.excuse(memory, rows)
+  local inherited = memory.trial and memory.trial.inherited
+  for _, row in ipairs(inherited and inherited.grace_ms > 0 and rows or {}) do
+    if inherited and inherited.harms[row.name] then memory.found[row.name], row.found = nil, nil end
+  end
+end
+
+--- Counts the time of a trial. It has overtime while a guard suspects harm, the ration may hide some, or a rollback is due.
+---@param memory kv.GuardMemory
+---@param question kv.GuardQuestion
+function trial.advance(memory, question)
+  local running, passed_ms = assert(memory.trial), math.min(question.passed_ms, PASSED_MAX_MS)
+  local is_open = next(memory.since) or next(memory.found) or question.has_held_splits
+  running.left_ms = running.left_ms - passed_ms
+  if running.inherited then running.inherited.grace_ms = running.inherited.grace_ms - passed_ms end
+  if running.left_ms <= (is_open and -OVERTIME_MS or 0) then memory.trial, memory.has_passed = nil, not is_open end
+end
+
+--- Returns the splits that a trial may make until the next run. Those that new data needs come on top of the ration.
+---@param memory kv.GuardMemory
+---@param now kv.Facts
+---@return integer
+function trial.allowed_splits(memory, now)
+  local before = memory.before
+  local region_bytes = math.max(before.bytes / math.max(before.regions, 1), NEEDED_BYTES_MIN)
+  local needed = memory.is_early and 0 or math.floor((now.bytes - before.bytes) / region_bytes + 0.5)
+  local missing = math.max(0, needed - math.max(0, now.regions - before.regions))
+  return math.max(RATION_MIN, math.ceil(before.regions / REGIONS_PER_RATION)) + missing
+end
+
+return trial
