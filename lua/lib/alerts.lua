@@ -5,7 +5,7 @@
 -- All facts about the cluster come from the request cluster.overview, so the page and `flotilla cluster alerts` agree.
 
 local ENDPOINT_DEFAULT = '127.0.0.1:7700'
-local RULES_SHOWN = 5
+local RULES_SHOWN, QUOTAS_SHOWN = 5, 5
 -- Limits for the free fraction of a disk. Below FREE_LOW, the placement policy moves replicas away; below FREE_TOO_LOW, the store
 -- refuses writes. These are the defaults of `free_min` (placement policy) and of storage.disk_reserve_percent.
 local FREE_LOW, FREE_TOO_LOW = 0.1, 0.05
@@ -300,6 +300,60 @@ local function check_rules(add, all)
   end
 end
 
+--- Adds the alerts of one namespace that is near a limit, or at it.
+---@param add kv.AddAlert
+---@param row kv.QuotaRow
+---@param warn number  the fraction of a limit that is near
+local function check_quota(add, row, warn)
+  local name, raise = row.namespace, ('raise the limit in %s:'):format(row.file or '')
+  local function is_near(field) return row[field] and (row['used_' .. field] or 0) >= warn * row[field] end
+  local bytes = row.bytes and row.used_bytes and (': it has %s of %s'):format(size(row.used_bytes), size(row.bytes)) or ''
+  local rates = { row.ops_per_s and ('%.0f of %.0f operations per second'):format(row.used_ops_per_s, row.ops_per_s) }
+  rates[#rates + 1] = row.cores and ('%.3g of %.3g cores'):format(row.used_cores, row.cores)
+  if row.is_full then
+    add('error', ('Namespace %s is full, and refuses writes%s.'):format(name, bytes), 'Delete keys, or ' .. raise, 'quota list')
+  elseif is_near 'bytes' then
+    add('warning', ('Namespace %s is nearly full%s.'):format(name, bytes), 'At the limit it refuses writes. Delete keys, or ' .. raise,
+      'quota list')
+  end
+  if row.is_limited or is_near 'ops_per_s' or is_near 'cores' then
+    local text = row.is_limited and 'Namespace %s is at its rate, so requests wait or are refused: it uses %s.'
+      or 'Namespace %s is near its rate: it uses %s.'
+    add(row.is_throttled and 'note' or 'warning', text:format(name, table.concat(rates, ', and ')),
+      row.is_throttled and 'It is throttled with `namespace limit`, which ends by itself:' or 'Lower its load, or ' .. raise, 'quota list')
+  end
+end
+
+---@param add kv.AddAlert
+---@param report kv.QuotaReport
+local function check_quotas(add, report)
+  if report.error then
+    add('error', 'A quota fails: ' .. first_line(report.error), 'Its last limits stay in force. Correct the file, or roll back:',
+      'policy history')
+  end
+  for _, text in ipairs(report.warnings or {}) do
+    add('warning', text:gsub('[^?]$', '%0.'), 'That limit has no effect meanwhile:', 'quota list')
+  end
+  local counts = { error = 0, warning = 0, note = 0 } -- so that a large family neither floods the list, nor hides a full member
+  ---@type kv.AddAlert
+  local function add_some(severity, ...)
+    counts[severity] = counts[severity] + 1
+    if counts[severity] <= QUOTAS_SHOWN then add(severity, ...) end
+  end
+  for _, row in ipairs(report.namespaces or {}) do check_quota(add_some, row, report.warn) end
+  for _, row in ipairs(report.users or {}) do
+    if row.connections and row.used_connections >= math.max(1, report.warn * row.connections) then
+      add_some('warning', ('User %s has %.0f of %.0f connections to a node%s.'):format(row.user, row.used_connections, row.connections,
+        row.used_connections >= row.connections and ', so further ones are refused' or ''),
+        ('Close some, or raise the limit in %s:'):format(row.file), 'quota list')
+    end
+  end
+  for _, severity in ipairs { 'error', 'warning', 'note' } do
+    local more = counts[severity] - QUOTAS_SHOWN
+    if more > 0 then add(severity, ('Further limits of quotas are near or reached: %d.'):format(more), 'See all:', 'quota list') end
+  end
+end
+
 ---@param add kv.AddAlert
 ---@param last table  the result of backup.status
 local function check_backup(add, last)
@@ -389,6 +443,7 @@ return function(_, facts, record)
     check_policy(add, cluster)
     check_rules(add, cluster.rules or {})
     check_guards(add, (cluster.rules or {}).guards or {})
+    check_quotas(add, (cluster.rules or {}).quotas or {})
     check_backup(add, cluster.backup or {})
     check_changes(add, cluster.backup or {})
     check_waiting_changes(add, (cluster.backup or {}).stores_near_limit or {})

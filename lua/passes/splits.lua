@@ -2,7 +2,8 @@
 --
 -- A region is the unit that moves, and one store leads it. If it is too large it moves slowly, and if it is too busy no
 -- store can serve it. This pass splits such regions, at the key that split.lua chooses and their rules allow. First it
--- makes the boundaries that rules ask for with `split_at`, and those between namespaces that keep delaying each other.
+-- makes the boundaries that rules ask for with `split_at`, those around a namespace with a quota, and those between
+-- namespaces that keep delaying each other.
 -- merge.lua never removes a boundary between namespaces.
 --
 -- Parameters: those of split.lua; a rule may set other limits for its scope. No state.
@@ -18,10 +19,11 @@ local CONTENTION_VERSION = 7 -- of the cluster
 local CONTENTION_MAX = 0.05 -- is exceeded by delays in four seconds in a row, or in more than three of every minute
 local SHARED_REGIONS_MAX = 256 -- that one plan looks at
 
---- Splits regions at the keys that rules name with `split_at`.
 ---@param round kv.Round
-local function split_at_boundaries(round)
-  local boundaries, inside = round.stores.rules:boundaries(), {} -- inside: region id -> the region, and the keys in it
+---@param kind 'rule'|'quota'
+---@param boundaries table<string, string>  key -> the name of the rule or quota that wants a region to begin there
+local function split_at_boundaries(round, kind, boundaries)
+  local inside = {} -- inside: region id -> the region, and the keys in it
   for key in pairs(boundaries) do
     local region = round.view:regions { start_key = key, end_key = key .. '\0', moving = false, quorum = true } ()
     if region and region.start_key ~= key and not region.busy and not region.straddles then
@@ -31,7 +33,8 @@ local function split_at_boundaries(round)
   end
   for _, list in pairs(inside) do
     local key = list[math.ceil(#list / 2)] -- the middle key first, so that n keys take log(n) plans
-    round:split_once(list.region, key, ('rule %s wants a boundary there'):format(boundaries[key]))
+    local file = kind == 'quota' and ('quotas/%s.lua'):format(boundaries[key]) or nil
+    round:split_once(list.region, key, ('%s %s wants a boundary there'):format(kind, boundaries[key]), file)
   end
 end
 
@@ -112,7 +115,8 @@ end
 ---@param round kv.Round
 ---@param params table
 function pass.run(round, params)
-  split_at_boundaries(round)
+  split_at_boundaries(round, 'rule', round.stores.rules:boundaries())
+  split_at_boundaries(round, 'quota', (round.view.trace or {}).quota_boundaries or {}) -- from lib/quotas.lua
   if (round.view.cluster_version or 0) >= CONTENTION_VERSION then split_between_namespaces(round) end
   split_range(round, {}, params)
   for _, rule in ipairs(round.stores.rules:list()) do

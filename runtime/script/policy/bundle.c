@@ -15,6 +15,7 @@
 #include "params.h"
 #include "policy.h"
 #include "print.h"
+#include "quota_files.h"
 #include "rules.h"
 #include "view.h"
 
@@ -744,6 +745,8 @@ static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, st
         rc = script_state_run(b->state, stop, find_unused_pass, b, &hook);
         if (rc == ERR_OK)
             rc = script_state_run(b->state, stop, script_rules_try, b, &hook);
+        if (rc == ERR_OK)
+            rc = script_state_run(b->state, stop, script_quota_files_try, b, &hook);
         b->state->view = NULL;
     }
     if (rc != ERR_OK) {
@@ -812,6 +815,8 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
     if (rc == ERR_OK)
         rc = script_state_run(b->state, stop, load_passes, &loading, e);
     if (rc == ERR_OK)
+        rc = script_state_run(b->state, stop, script_quota_files_load, b, e);
+    if (rc == ERR_OK)
         rc = configure(b, stop, params, e);
     /* The dry run gets a fresh policy state, which it may change. The state of `old` is carried over afterwards. */
     if (rc == ERR_OK)
@@ -874,5 +879,6 @@ void script_bundle_free(struct script_bundle *b)
     value_free(b->given);
     value_free(b->with_units);
     buf_free(&b->rules);
+    buf_free(&b->quota_files);
     free(b);
 }

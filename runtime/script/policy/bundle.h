@@ -36,10 +36,12 @@ struct script_bundle {
         version; /* the cluster version that its files need, apart from fields of rules; 0: any */
     /* script -> name -> true, for the numbers among the parameters that were set as texts like "10m" */
     struct value *with_units;
-    uint64_t rules_digest; /* script_rules_digest() */
+    bool has_quotas;
+    struct buf quota_files; /* for people: a line for each file of quotas/ */
+    uint64_t rules_digest;  /* script_rules_digest() */
     struct buf rules; /* the row of the table of its hard rules, as the last plan has made it */
     /* All scripts that have a schema (the fields api, name, version, kind), including admin.lua and console.lua;
-     * then the user's passes. */
+     * then the user's passes, and quota.lua if there are quotas. */
     struct script_policy_info policies[32];
     size_t policy_count;
     /* one item for each of `policies`: a map from the names of its parameters to their values; an empty list if it has

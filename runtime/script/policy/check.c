@@ -35,7 +35,7 @@ static bool is_periodic(const char *name)
 }
 
 /* What an own file is. The last three have the name of a shipped file. */
-enum role { RULES, PASSES, VERBS, PERIODIC, MODULE, NAMESAKE, REPLACES, SAME };
+enum role { RULES, PASSES, VERBS, PERIODIC, QUOTAS, MODULE, NAMESAKE, REPLACES, SAME };
 
 static enum role role_of(const struct script_sources *s, size_t i)
 {
@@ -51,6 +51,8 @@ static enum role role_of(const struct script_sources *s, size_t i)
         return PASSES;
     if (is_periodic(name) && !script_sources_is_full_copy(s))
         return PERIODIC;
+    if (bytes_starts_with(BYTES(name), BYTES("quotas/")) && !script_sources_is_full_copy(s))
+        return QUOTAS;
     return bytes_starts_with(BYTES(name), BYTES("verbs/")) ? VERBS : MODULE;
 }
 
@@ -189,6 +191,7 @@ static const char *name_in_bundle(const char *path)
     bool has_folder = bytes_starts_with(BYTES(folder), BYTES("rules/")) ||
                       bytes_starts_with(BYTES(folder), BYTES("passes/")) ||
                       bytes_starts_with(BYTES(folder), BYTES("verbs/")) || is_periodic(folder) ||
+                      bytes_starts_with(BYTES(folder), BYTES("quotas/")) ||
                       find_shipped(folder, &unused);
     return has_folder ? folder : slash + 1;
 }
@@ -269,6 +272,7 @@ err_t script_check(struct env *env, const char *path, const struct script_limits
         describe_file(b, file, report);
     else
         describe_folder(b, path, report);
+    must_append(report, buf_bytes(&b->quota_files));
     must_append(report, buf_bytes(&periodic));
     buf_free(&periodic);
     if (b->warning[0] != '\0')

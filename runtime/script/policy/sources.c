@@ -400,7 +400,8 @@ err_t script_sources_read(struct env *env, const char *dir, struct script_source
     struct reading r = { .env = env, .s = s, .root = dir, .prefix = "", .e = e };
     err_t rc = read_folder(&r);
     /* An empty folder may be a volume that is not mounted. A folder whose last rule was deleted still has rules/. */
-    if (rc == ERR_OK && s->count == 0 && !is_linked_folder(&r, "rules"))
+    if (rc == ERR_OK && s->count == 0 && !is_linked_folder(&r, "rules") &&
+        !is_linked_folder(&r, "quotas"))
         rc =
             err_set(e, ERR_SCRIPT,
                     "the folder has no scripts (`flotilla policy new` writes some; to run only the "

@@ -1,0 +1,163 @@
+-- flotilla: lib/quotas/output.lua
+-- What lib/quotas.lua hands on: the table and the shares that the stores enforce, and the report and texts for people.
+local fields = require 'lib.quotas.fields'
+local files = require 'lib.quotas.files'
+
+local output = {}
+
+local FILE_BYTES_MAX, LINES_MAX, WARNINGS_MAX = 100, 20, 5
+local SHARED_MS = 120000 -- by then a namespace should have been split off
+
+--- Returns the file that messages name: of all that limit a namespace, the one that is most likely to refuse requests.
+---@param sources kv.Sources
+---@param is_full? boolean
+---@return string
+function output.file_of(sources, is_full)
+  local quota = is_full and sources.bytes or sources.ops_per_s or sources.cores or sources.bytes or sources.weight
+  return quota.file:sub(1, FILE_BYTES_MAX)
+end
+
+-- ---- For the stores -----------------------------------------------------------------------------------------------
+
+--- Returns the table that the stores save. It has only the limits of the files: stores apply and end a throttle themselves.
+---@param survey kv.Survey
+---@param tenants kv.Tenant[]
+---@param decisions table<integer, kv.QuotaDecision>
+---@return kv.QuotaTable
+function output.table(survey, tenants, decisions)
+  local namespaces, users = {}, {}
+  for _, tenant in ipairs(tenants) do
+    local known, is_full, limits = survey.namespaces[tenant.id], decisions[tenant.id].is_full, tenant.limits
+    namespaces[#namespaces + 1] = known and { id = tenant.id, name = output.file_of(known.sources, is_full), weight = limits.weight,
+      is_full = is_full or nil, ops_per_s = limits.ops_per_s, cores = limits.cores }
+  end
+  for _, row in ipairs(survey.users) do
+    users[#users + 1] = row.connections and { name = row.user, connections = row.connections, file = row.file:sub(1, FILE_BYTES_MAX) }
+  end
+  return { namespaces = namespaces, users = users }
+end
+
+--- Returns the shares by the ids of the stores, as texts. `others` has those of the stores without a row of their own.
+---@param tenants kv.Tenant[]
+---@param decisions table<integer, kv.QuotaDecision>
+---@param with_idle boolean  false: leaves out the namespaces without requests. Stores keep their last shares
+---@return table<string, { id: integer, ops_per_s: number?, cores: number? }[]>
+function output.shares(tenants, decisions, with_idle)
+  local lists = { others = {} }
+  for _, tenant in ipairs(tenants) do
+    local id, ops, cores = tenant.id, decisions[tenant.id].ops_per_s, decisions[tenant.id].cores
+    local either = ops or cores -- both have the same stores
+    if either and (with_idle or tenant.usage[1]) then
+      table.insert(lists.others, { id = id, ops_per_s = ops and ops.floor, cores = cores and cores.floor })
+      for store in pairs(either.of) do
+        local name = tostring(store)
+        lists[name] = lists[name] or {}
+        table.insert(lists[name], { id = id, ops_per_s = ops and ops.of[store], cores = cores and cores.of[store] })
+      end
+    end
+  end
+  return lists
+end
+
+-- ---- The report ---------------------------------------------------------------------------------------------------
+
+---@class kv.QuotaReport the field `quotas` of policy.rules
+---@field namespaces? kv.QuotaRow[]
+---@field users? { user: string, file: string, connections: integer?, used_connections: integer }[]
+---@field warn? number  the fraction of a limit from which an alert is raised
+---@field warnings? string[]
+---@field error? string  of a function, whose last result stays in force
+
+---@class kv.QuotaRow a limit that is not set is nil
+---@field namespace string
+---@field file? string  nil: it is only throttled
+---@field weight? number
+---@field bytes? number
+---@field used_bytes? number  nil: not known yet
+---@field is_full boolean
+---@field ops_per_s? number
+---@field used_ops_per_s number
+---@field cores? number
+---@field used_cores number
+---@field refused_per_s number
+---@field is_limited boolean  a store has lately refused or delayed requests for a rate
+---@field is_throttled boolean
+---@field is_intended? true  one of its quotas says that it is meant to refuse requests
+---@field reason? string
+
+---@param x number
+---@param step number
+---@return number
+local function rounded(x, step) return math.floor(x / step + 0.5) / (1 / step) end
+
+---@param survey kv.Survey
+---@param tenants kv.Tenant[]
+---@param decisions table<integer, kv.QuotaDecision>
+---@param connections table<string, integer>
+---@param params table  those of quota.lua
+---@return kv.QuotaReport
+function output.report(survey, tenants, decisions, connections, params)
+  local report = { namespaces = {}, users = survey.users, warn = params.warn, warnings = survey.warnings, error = survey.errors[1] }
+  for i, tenant in ipairs(tenants) do
+    local known, decision = survey.namespaces[tenant.id], decisions[tenant.id]
+    local used = decision.used
+    report.namespaces[i] = { namespace = tenant.name, file = known and output.file_of(known.sources, decision.is_full) or nil,
+      weight = decision.weight, bytes = tenant.limits.bytes, used_bytes = used.bytes, is_full = decision.is_full,
+      ops_per_s = decision.ops_per_s and decision.ops_per_s.rate, used_ops_per_s = rounded(used.ops_per_s, 0.1),
+      cores = decision.cores and decision.cores.rate, used_cores = rounded(used.cores, 0.001),
+      refused_per_s = rounded(used.refused_per_s, 0.1), is_limited = decision.limited_ms ~= nil,
+      is_throttled = next(tenant.throttle) ~= nil, reason = decision.reason }
+    for _, quota in pairs(known and known.sources or {}) do
+      if quota.intends.refusals then report.namespaces[i].is_intended = true end
+    end
+  end
+  for _, row in ipairs(survey.users) do row.used_connections = connections[row.user] or 0 end
+  return report
+end
+
+--- Returns what keeps quotas from having their effect.
+---@param quotas kv.Quotas
+---@param namespaces table<string, kv.Namespace>
+---@param survey kv.Survey
+---@return string[]
+function output.warnings(quotas, namespaces, survey)
+  local texts = {}
+  for name, named in pairs(quotas.namespace) do
+    if not namespaces[name] and #texts < WARNINGS_MAX then
+      local meant = files.nearest(name, namespaces)
+      table.insert(texts, ('%s: there is no namespace %s%s'):format(named[1].where 'namespace', fields.show(name),
+        meant and (': did you mean "%s"?'):format(meant) or ', so the quota waits for it'))
+    end
+  end
+  for _, known in pairs(survey.namespaces) do
+    if known.limits.bytes and survey.at_ms - (known.shared_ms or math.huge) > SHARED_MS and #texts < WARNINGS_MAX then
+      table.insert(texts, ('%s: not all bytes of "%s" are counted, because the policy has not split it from its neighbours')
+        :format(known.sources.bytes.where 'bytes', known.name))
+    end
+  end
+  return texts
+end
+
+--- Returns the lines for `flotilla policy check`, and a warning if a file is neither a quota nor used.
+---@param quotas kv.Quotas
+---@return string
+---@return string?
+function output.describe(quotas)
+  local lines, warning = {}, nil
+  for _, quota in ipairs(quotas.list) do
+    local names = {}
+    for _, field in ipairs(fields.limits[quota.kind]) do names[#names + 1] = quota.limits[field] and field end
+    table.insert(lines, ('  %s: a quota for the %s %s: %s\n'):format(quota.file, quota.matches and 'family' or quota.kind,
+      fields.show(quota.subject), table.concat(names, ', ')))
+  end
+  for file, plain in pairs(quotas.plain) do
+    local why = plain.loader and plain.loader .. ' loads it'
+      or "it returns no namespace or user with a limit, such as { namespace = 'shop', bytes = '50GiB' }"
+    table.insert(lines, ('  %s: no quota, but a plain module: %s\n'):format(file, why))
+    if plain.may_be_meant then warning = warning or ('%s limits nobody, because %s'):format(file, why) end
+  end
+  local more = #lines > LINES_MAX and ('  and %d more in quotas/\n'):format(#lines - LINES_MAX) or ''
+  return table.concat(lines, '', 1, math.min(#lines, LINES_MAX)) .. more, warning
+end
+
+return output

@@ -1,0 +1,47 @@
+-- flotilla: lib/quotas/sizes.lua
+--
+-- Stores count bytes by region. So the size of a namespace is known only once it has regions of its own:
+--
+--   namespaces   | 1 ..... | 2 ................ | 3 .....
+--   regions      [ 7 ........... )[ 8 ... )[ 9 )[ 10 ....     8 and 9 count for namespace 2; 7 must be split first
+
+local sizes = {}
+
+---@class kv.Size of a namespace
+---@field bytes number         of one replica, in those of its own regions that are measured: the true size is no smaller
+---@field is_complete boolean  `bytes` covers all its keys
+---@field leaders kv.U64[]     the stores that lead its regions
+---@field boundaries string[]  the keys at which a region must be split, because it also has keys of other namespaces
+
+---@param id integer
+---@return string  the first encoded key of the namespace with this id
+local function first_key(id)
+  return string.char(math.floor(id / 2 ^ 24), math.floor(id / 2 ^ 16) % 256, math.floor(id / 2 ^ 8) % 256, id % 256)
+end
+
+---@param view kv.View
+---@param id integer  of the namespace
+---@return kv.Size
+function sizes.of(view, id)
+  local from, to = first_key(id), first_key(id + 1)
+  local size, leads, counted_to = { bytes = 0, leaders = {}, boundaries = {} }, {}, from
+  for region in view:regions { start_key = from, end_key = to } do
+    local start_key, end_key, leader = region.start_key, region.end_key, region.leader
+    local begins_before, ends_after = start_key < from, end_key == keys.INF or end_key > to
+    if begins_before then table.insert(size.boundaries, from) end
+    if ends_after then table.insert(size.boundaries, to) end
+    -- After a split, the estimate of a region may be half of a large neighbour's bytes.
+    if region.measured and not begins_before and not ends_after then
+      size.bytes = size.bytes + region.bytes
+      if start_key == counted_to then counted_to = end_key --[[@as string]] end
+    end
+    if leader and not leads[leader] then
+      leads[leader] = true
+      table.insert(size.leaders, leader)
+    end
+  end
+  size.is_complete = counted_to == to
+  return size
+end
+
+return sizes
