@@ -47,6 +47,12 @@ static void op_done(struct sim_client_op *op)
                                            : &n->undetermined) += 1;
 }
 
+static void attempt_failed(struct sim_client_op *op)
+{
+    struct slot *s = container_of(op, struct slot, op);
+    s->load->counts.refused += op->code == ERR_SERVER_IS_BUSY || op->code == ERR_DISK_FULL;
+}
+
 /* Sends a get or a put of the key with this number. */
 static void send_op(struct load *l, struct slot *s, uint64_t number)
 {
@@ -59,7 +65,8 @@ static void send_op(struct load *l, struct slot *s, uint64_t number)
                                     .key = BYTES(s->key),
                                     .value = buf_bytes(&l->value),
                                     .timeout_ns = timeout_ns,
-                                    .done = op_done };
+                                    .done = op_done,
+                                    .on_failure = attempt_failed };
     l->in_flight++;
     sim_client_send(l->client, &s->op);
 }

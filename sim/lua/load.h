@@ -23,6 +23,8 @@ struct load_plan {
 
 struct load_counts {
     uint64_t done, failed, undetermined, skipped;
+    uint64_t
+        refused; /* attempts that have met overload or a limit; an operation may have several */
 };
 
 struct load;

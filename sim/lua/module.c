@@ -690,7 +690,7 @@ static int l_load_stop(lua_State *L)
     return 0;
 }
 
-/* load_result(number) -> ended, done, failed, undetermined, skipped */
+/* load_result(number) -> ended, done, failed, undetermined, skipped, refused */
 static int l_load_result(lua_State *L)
 {
     const struct load *load = load_argument(L, 2);
@@ -700,7 +700,8 @@ static int l_load_result(lua_State *L)
     lua_pushnumber(L, (double)n->failed);
     lua_pushnumber(L, (double)n->undetermined);
     lua_pushnumber(L, (double)n->skipped);
-    return 5;
+    lua_pushnumber(L, (double)n->refused);
+    return 6;
 }
 
 /* ---- Create and close ----------------------------------------------------------------------- */

@@ -32,7 +32,8 @@ local open_alone = require 'flotilla.sim.alone'
 local open_capture = require 'flotilla.sim.captured'
 local tables = require 'flotilla.sim.tables'
 
-for _, subject in ipairs { 'time', 'stores', 'network', 'regions', 'scripts', 'decisions', 'data', 'assertions', 'describe', 'hosted' } do
+for _, subject in ipairs { 'time', 'stores', 'network', 'regions', 'scripts', 'decisions', 'data', 'assertions', 'describe', 'hosted',
+  'quotas' } do
   require('flotilla.sim.' .. subject)
 end
 
@@ -54,6 +55,7 @@ local sim = {}
 ---@field policies? string              a folder like a node's lua_dir; what it lacks comes from the shipped scripts
 ---@field policy? string                a file that replaces pd.lua
 ---@field rules? table                  files for rules/: a list of paths, or name -> Lua text
+---@field quotas? table                 files for quotas/, likewise
 ---@field params? table                 as in a node's config: { split = { max_bytes = 1e6 } }
 ---@field limits? { instructions: number?, memory_bytes: number? }  for one run of a policy; default: those of a node
 ---@field time_of_day? string           UTC at the start, such as '08:30'; default: midnight
@@ -62,7 +64,7 @@ local sim = {}
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
   rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string',
   redis = 'boolean', replay = 'boolean or number' }
-local ADDED_OPTIONS = { distances = 'string' }
+local ADDED_OPTIONS = { distances = 'string', quotas = 'table' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }
 
 local function default_seed()

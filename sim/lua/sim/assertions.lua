@@ -4,11 +4,12 @@
 ---@class Sim.Cluster
 local cluster = require 'flotilla.sim.cluster'
 
---- Fails if a script was refused or a plan has failed, unless the spec has looked at that error with c:policy() or
---- c:decisions(). c:settle() and c:close() check this too.
+--- Fails if a script was refused, or a plan or a quota has failed, unless the spec has looked at that error with c:policy(),
+--- c:decisions() or c:quotas(). c:settle() and c:close() check this too.
 function cluster:assert_policy_works()
   self:_finish_reload()
   self:copy_decisions()
+  self:_watch_quotas()
   self:_raise_unseen_failure()
 end
 

@@ -2,9 +2,11 @@
 
 local count_below = require 'flotilla.sim.shipped'('lib.replay.curve').count_below
 local msgpack = require 'flotilla.sim_msgpack'
+local tables = require 'flotilla.sim.tables'
 
 local CALLS_MAX, TIMEOUT_SECONDS = 64, 30
 local LIMITS = { { 'first', 0, 1e9 }, { 'keys', 1, 1e6 }, { 'zipf', 0, 10 }, { 'rate', 1e-3, 1e5 }, { 'seconds', 0, 1e6 } }
+local REFUSALS = { SERVER_IS_BUSY = true, DISK_FULL = true, TRYAGAIN = true, OOM = true }
 local MODULUS, MULTIPLIER = 2 ^ 31 - 1, 48271 -- of Lehmer's generator: math.random() belongs to the spec
 
 ---@class Sim.CallLoad
@@ -12,6 +14,7 @@ local MODULUS, MULTIPLIER = 2 ^ 31 - 1, 48271 -- of Lehmer's generator: math.ran
 ---@field plan table  the options with their defaults
 ---@field options Sim.LoadOptions
 ---@field ends number
+---@field refused integer
 ---@field sent integer
 ---@field running table[]  calls and commands
 ---@field counts { done: integer, failed: integer, doubtful: integer, late: integer, error: string? }
@@ -72,6 +75,7 @@ function load:_count_ended()
   for _, request in ipairs(self.running) do
     local outcome, why = outcome_of(request, c:now())
     if outcome then counts[outcome], counts.error = counts[outcome] + 1, counts.error or why else running[#running + 1] = request end
+    if outcome and REFUSALS[(why or ''):match '^[%u_]*'] then self.refused = self.refused + 1 end
   end
   self.running = running
 end
@@ -92,7 +96,7 @@ function load:result()
   self:_count_ended()
   local result = { ended = self.cluster:now() >= self.ends and not self.running[1] }
   for name, count in pairs(self.counts) do result[name] = count end
-  return result
+  return tables.with_added(result, { refused = self.refused })
 end
 load.__call = load.result
 
@@ -128,7 +132,7 @@ function load.start(c, plan, options)
   plan.namespace = c:_namespace_id(options.namespace or options.redis and 'redis' or 'app')
   local began, interval = c:now(), 1 / plan.rate
   local self = setmetatable({ cluster = c, plan = plan, options = options, ends = began + plan.seconds - 1e-5, sent = 0, running = {},
-    counts = { done = 0, failed = 0, doubtful = 0, late = 0 }, weights = {}, random = c.seed % (MODULUS - 1) + 1 }, load)
+    refused = 0, counts = { done = 0, failed = 0, doubtful = 0, late = 0 }, weights = {}, random = c.seed % (MODULUS - 1) + 1 }, load)
   for n = 1, plan.zipf > 0 and plan.keys or 0 do self.weights[n] = (self.weights[n - 1] or 0) + n ^ -plan.zipf end
   c:_allow_calls()
   c.scheduler:spawn(function()

@@ -51,6 +51,7 @@ local SECONDS_MAX = 1e6
 ---@field failed integer
 ---@field doubtful integer  operations whose outcome is unknown
 ---@field late integer      operations that were skipped because too many were in progress
+---@field refused integer   answers for overload or a quota. A client retries SERVER_IS_BUSY, so an operation may get several
 ---@field error? string     of the first call or Redis command that has failed
 
 --- A load that runs in the background. Calling it is the same as load:result().
@@ -62,8 +63,8 @@ load.__index = load
 
 ---@return Sim.LoadResult  so far
 function load:result()
-  local ended, done, failed, doubtful, late = self.cluster.core:load_result(self.number)
-  return { ended = ended, done = done, failed = failed, doubtful = doubtful, late = late }
+  local ended, done, failed, doubtful, late, refused = self.cluster.core:load_result(self.number)
+  return tables.with_added({ ended = ended, done = done, failed = failed, doubtful = doubtful, late = late }, { refused = refused })
 end
 load.__call = load.result
 

@@ -31,21 +31,28 @@ end
 
 folder.read_all = read_all
 
---- Returns the files that the options `policies`, `policy` and `rules` of sim.cluster() describe.
+-- Adds files to a subfolder. `given` is a list of paths, or maps names to Lua text.
+local function add_files(files, subfolder, given)
+  for name, file in pairs(given) do
+    if type(file) ~= 'string' or type(name) == 'number' and not file:match '%.lua$' then
+      error(("%s must be paths, as in { '%s/eu.lua' }, or names with Lua text, as in { eu = 'return { ... }' }")
+        :format(subfolder, subfolder), 0)
+    elseif type(name) == 'number' then
+      files[subfolder .. '/' .. file:match '[^/]*$'] = read(file)
+    else
+      files[subfolder .. '/' .. name .. '.lua'] = file
+    end
+  end
+end
+
+--- Returns the files that the options `policies`, `policy`, `rules` and `quotas` of sim.cluster() describe.
 ---@param options Sim.Options
 ---@return table<string, string>
 function folder.of_options(options)
   local files = options.policies and read_all(options.policies, '', {}) or core.scripts()
   if options.policy then files['pd.lua'] = read(options.policy) end
-  for name, rule in pairs(options.rules or {}) do
-    if type(rule) ~= 'string' or type(name) == 'number' and not rule:match '%.lua$' then
-      error("rules must be paths, as in { 'rules/eu.lua' }, or names with Lua text, as in { eu = 'return { ... }' }", 0)
-    elseif type(name) == 'number' then
-      files['rules/' .. rule:match '[^/]*$'] = read(rule)
-    else
-      files['rules/' .. name .. '.lua'] = rule
-    end
-  end
+  add_files(files, 'rules', options.rules or {})
+  add_files(files, 'quotas', options.quotas or {})
   if not next(files) then error(('there is no .lua file in %s'):format(options.policies), 0) end
   return setmetatable(files, { __index = core.scripts() })
 end
