@@ -44,6 +44,7 @@ local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits'
 ---@field harms string[] the warnings of guards
 ---@field latencies? kv.ScopeLatency[] added by preview.lua
 ---@field replay? kv.Comparison the same
+---@field quotas? kv.QuotaForecast[] the same
 
 ---@param n number
 ---@return string

@@ -4,7 +4,7 @@ local cli = require 'cli'
 local distances = require 'lib.distances'
 local survival = require 'survival'
 
-local WIDTH, REASONS_MAX, LATENCIES_MAX, DIFFERENCES_MAX = 80, 5, 40, 8
+local WIDTH, REASONS_MAX, LATENCIES_MAX, DIFFERENCES_MAX, QUOTAS_MAX = 80, 5, 40, 8, 20
 local TITLES = { transfers = 'leader transfers' }
 
 ---@param n number
@@ -103,6 +103,22 @@ local function latency_table(latencies)
   return (rows[2] and table_of(rows) or '') .. (left > 0 and ('-o json has %d more latencies\n'):format(left) or '')
 end
 
+--- Returns the use of each namespace with a quota, beside its limits.
+---@param quotas kv.QuotaForecast[]
+---@return string
+local function quota_table(quotas)
+  local rows = { { 'quota of', 'bytes', 'ops/s', 'cores', 'weight' } }
+  for i = 1, math.min(#quotas, QUOTAS_MAX) do
+    local row = quotas[i]
+    local function cell(field, show)
+      return row[field] and ('%s%s of %s'):format(row.used.is_shared and 'up to ' or '', show(row.used[field]), show(row[field])) or '-'
+    end
+    rows[i + 1] = { row.namespace, cell('bytes', cli.size), cell('ops_per_s', function(n) return ('%.0f'):format(n) end),
+      tostring(row.cores or '-'), tostring(row.weight or '-') }
+  end
+  return table_of(rows) .. (#quotas > QUOTAS_MAX and ('-o json has %s\n'):format(counted(#quotas - QUOTAS_MAX, 'more quota')) or '')
+end
+
 ---@param ms number
 ---@return string
 local function span(ms)
@@ -160,6 +176,7 @@ return function(report)
   for _, warning in ipairs(report.warnings) do notes[#notes + 1] = wrap('warning: ', warning) end
   for _, problem in ipairs(report.problems) do notes[#notes + 1] = wrap('problem: ', problem.text) end
   local parts = { summary(report), table_of(stores), report.latencies[1] and latency_table(report.latencies) }
+  parts[#parts + 1] = report.quotas and report.quotas[1] and quota_table(report.quotas)
   parts[#parts + 1] = report.replay and replay_text(report.replay)
   parts[#parts + 1] = notes[1] and table.concat(notes)
   return table.concat(parts, '\n')

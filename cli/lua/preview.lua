@@ -6,6 +6,7 @@ local days = require 'lib.replay.day'
 local forecast = require 'forecast'
 local guard_report = require 'lib.guards.report'
 local latencies = require 'latencies'
+local limited = require 'limited'
 local parse_value = require 'param_value'
 local posix = require 'posix'
 local replay = require 'lib.replay'
@@ -203,9 +204,10 @@ function preview.run(candidate)
   local day = read_capture(candidate)
   open({ capture = day.today }, candidate)
   if candidate.request then call(candidate.request.name, candidate.request.arguments) end
-  local layout = latencies.layout(call)
+  local layout, uses = latencies.layout(call), limited.uses(call)
   local report = forecast.run(call, what_if_of(candidate))
   report.latencies = report.at_rest and latencies.compare(call, layout) or {}
+  if uses then limited.add(report, call, uses, cli.size) end
   if report.splits > 0 and lacks_counts(day) then
     table.insert(report.warnings, 'there may be far more splits: the keys of new data are not counted yet, which takes some seconds')
   end
@@ -228,7 +230,7 @@ function preview.show(report)
     cli.print(preview.text(report))
   else
     local fields = 'ok at_rest moves bytes transfers splits merges problems warnings reasons stores survives lowered latencies harms'
-    cli.show(cli.record(fields .. (report.replay and ' replay' or ''), report))
+    cli.show(cli.record(fields .. (report.replay and ' replay' or '') .. (report.quotas and ' quotas' or ''), report))
   end
   return report.ok and cli.OK or cli.NO
 end
