@@ -56,6 +56,7 @@ describe('a pattern', function()
         local some, all = false, true
         for name in pairs(members[a]) do some, all = some or members[b][name] or false, all and members[b][name] end
         assert(families.overlap(a, b) == some and (all or not families.is_narrower(a, b)), a .. ' ' .. b)
+        assert(not some or families.matches(a, families.common(a, b)) and families.matches(b, families.common(a, b)), a .. ' ' .. b)
       end
     end
   end)

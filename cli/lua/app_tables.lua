@@ -1,6 +1,7 @@
 -- What the commands for apps do for their tables. The work is done by the procedures of lua/app/tables.
 
 local cli = require 'cli'
+local families = require 'lib.families'
 
 local app_tables = {}
 
@@ -58,11 +59,14 @@ local function check_rules(namespace, from, to, lost_field)
   end
   for _, rule in ipairs(rules or {}) do
     local has = {}
-    for _, name in ipairs(rule.indexes or {}) do has[name] = true end
-    if has[namespace .. ' ' .. from] and lost_field then
+    for _, name in ipairs(rule.indexes or {}) do
+      local pattern, index = name:match '^(%S*) (.*)'
+      has[index] = has[index] or families.matches(pattern, namespace)
+    end
+    if has[from] and lost_field then
       cli.fail(cli.NO, 'nothing was pushed: the rule "%s" covers the index %s by its first field; let %s begin with %s, or change the rule',
         rule.name, from, to, lost_field)
-    elseif has[namespace .. ' ' .. from] and not has[namespace .. ' ' .. to] then
+    elseif has[from] and not has[to] then
       cli.fail(cli.NO, 'nothing was pushed: the rule "%s" covers the index %s, but not %s, which replaces it; name both in the rule first',
         rule.name, from, to)
     end

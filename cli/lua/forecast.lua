@@ -39,6 +39,7 @@ local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits'
 ---@field stores { id: any, labels: table, state: string, before: table?, after: table }[]
 ---@field problems { kind: string, text: string }[]
 ---@field warnings string[]
+---@field notes string[] nothing is wrong, but a user may expect otherwise
 ---@field survives { scope: string, survives: string }[] at rest
 ---@field lowered string[] the warnings of keys that survive less than before
 ---@field harms string[] the warnings of guards
@@ -201,7 +202,8 @@ local function check_rules(call, report)
   if answer.held then add_problem(report, 'rule', 'the rules do not come into force: %s', answer.held) end
   for _, rule in ipairs(answer.rules) do
     if rule.problem or rule.regions > rule.forced then
-      local why = rule.problem or ('it stays broken for %s, such as region %s'):format(regions(rule.regions), tostring(rule.example))
+      local why = rule.problem or ('it stays broken for %s, such as region %s%s'):format(regions(rule.regions), tostring(rule.example),
+        rule.member and ' in ' .. rule.member or '')
       add_problem(report, 'rule', 'rule %s cannot be met: %s', rule.name, why)
     elseif rule.forced > 0 then
       table.insert(report.warnings, ('rule %s is overridden for %s: `region release` ends that'):format(rule.name, regions(rule.forced)))
@@ -210,6 +212,7 @@ local function check_rules(call, report)
     elseif rule.unmet then
       table.insert(report.warnings, ('rule %s is not met: %s'):format(rule.name, rule.unmet))
     end
+    if rule.members == 0 then table.insert(report.notes, ('rule %s: no namespace matches %s yet'):format(rule.name, rule.scope)) end
     if rule.warning then
       local first = report.warnings[1] -- the check of the scripts may have found the same
       if first and rule.warning:find(first, 1, true) then table.remove(report.warnings, 1) end
@@ -281,7 +284,7 @@ function forecast.run(call, what_if)
   local scripts, before = call 'policy.list', list_stores(call)
   ---@type kv.Forecast
   local report = { ok = false, at_rest = false, moves = 0, bytes = 0, transfers = 0, splits = 0, merges = 0, reasons = {}, stores = {},
-    problems = {}, warnings = { scripts.warning }, survives = {}, lowered = {}, harms = {} }
+    problems = {}, warnings = { scripts.warning }, notes = {}, survives = {}, lowered = {}, harms = {} }
   local survived = call('policy.rules', { by_key = true }).by_key
   local quiet_ms, down_ms = replay.delays(scripts.policies)
   assume(call, what_if, before, down_ms)

@@ -173,6 +173,7 @@ return function(report)
   local stores, notes = { { 'store', 'state', 'regions', 'leaders', 'data', 'labels' } }, {}
   for i, store in ipairs(report.stores) do stores[i + 1] = row_of(store) end
   for i, line in ipairs(survival.lines(report.survives)) do notes[i] = wrap('', line) end
+  for _, note in ipairs(report.notes or {}) do notes[#notes + 1] = wrap('note: ', note) end
   for _, warning in ipairs(report.warnings) do notes[#notes + 1] = wrap('warning: ', warning) end
   for _, problem in ipairs(report.problems) do notes[#notes + 1] = wrap('problem: ', problem.text) end
   local parts = { summary(report), table_of(stores), report.latencies[1] and latency_table(report.latencies) }

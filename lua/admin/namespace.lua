@@ -59,6 +59,26 @@ local function alter(is_dry_run)
   end
 end
 
+local POLL_MS, POLLS_MAX = 250, 480 -- without progress
+
+--- Waits until the regions of a new namespace are on the stores that the hard rules allow.
+---@param cli kv.Cli
+---@param id integer
+local function wait_for_rules(cli, id)
+  local fewest, polls = math.huge, 0
+  local pending = cli.call('policy.pending', { namespace = id })
+  while pending.waits_for do
+    if (pending.regions or math.huge) < fewest then fewest, polls = pending.regions, 0 end
+    if polls == POLLS_MAX then
+      cli.fail(cli.NO, 'the namespace was created, but its keys could reach stores that a rule forbids: waited in vain for %s. '
+        .. 'See flotilla policy rules', pending.waits_for)
+    end
+    cli.sleep(POLL_MS, 'waiting for ' .. pending.waits_for)
+    pending, polls = cli.call('policy.pending', { namespace = id }), polls + 1
+  end
+  if pending.warning then cli.warn('%s', pending.warning) end
+end
+
 --- Runs `namespace create`.
 ---@param cli kv.Cli
 ---@param given table
@@ -79,6 +99,7 @@ local function create(cli, given)
   if has_buckets then mode = ('%s:%s%s'):format(mode, given.buckets or '64', SLOTS[given.slots] or '') end
   if not file and not given.replicas then
     local id = cli.create_namespace(given.name, mode)
+    if given.wait then wait_for_rules(cli, id) end
     local history_s = is_txn and tonumber(mode:match '^%a+:%d+%+(%d+)$') or nil
     return cli.show(cli.record('id name mode history_s', { id = id, name = given.name, mode = mode:match '^[^+]*', history_s = history_s }))
   end
@@ -86,7 +107,9 @@ local function create(cli, given)
   arguments[kind] = file and cli.read_function(kind, file)
   -- The node would take an empty text for "no function", and a function cannot be added to the namespace later.
   if arguments[kind] == '' then cli.usage('%s is empty: it must return the %s function', file, kind) end
-  cli.show(cli.call('namespace.create', arguments))
+  local created = cli.call('namespace.create', arguments)
+  if given.wait then wait_for_rules(cli, created.id) end
+  cli.show(created)
 end
 
 --- Runs `namespace drop`.
@@ -184,11 +207,13 @@ The command exits with 1 if the name is taken.
           doc = 'hash and assertion modes: a Lua file whose function returns the value to shard by (default: the key or subject)' },
         { name = 'replicas', argument = 'N',
           doc = 'how many stores have a copy of each key: 1 to 9 (default: repair.replicas of the config, 3)' },
+        { name = 'wait', doc = 'return only when the hard rules hold for it, so that no key reaches a store that they forbid' },
       },
       examples = {
         'flotilla namespace create orders',
         'flotilla -n orders kv put 1 apples',
         'flotilla namespace create accounts --replicas 5',
+        'flotilla namespace create tenant-a --wait',
         'flotilla namespace create bank --mode txn',
         'flotilla namespace create reports --mode txn --history 5m',
         'flotilla namespace create events --mode hash --buckets 64',

@@ -12,7 +12,7 @@ local function status_of(rule)
     return ('not met: %s. If that lasts, stores are missing or another goal comes first: see `flotilla region why`'):format(rule.unmet)
   end
   if rule.holds then return 'holds' end
-  local example = rule.example and (' (region %s)'):format(tostring(rule.example)) or ''
+  local example = rule.example and (' (region %s%s)'):format(tostring(rule.example), rule.member and ' in ' .. rule.member or '') or ''
   if rule.problem then return ('cannot hold%s: %s'):format(example, rule.problem) end
   local regions = rule.regions == 1 and '1 region' or ('%d regions'):format(rule.regions)
   if rule.forced == rule.regions then return ('overridden for %s%s: `region release` ends that'):format(regions, example) end
@@ -54,6 +54,13 @@ local function list_rules(_, host)
   local rows, stores = answer.rules, {}
   for _, rule in ipairs(rows) do
     rule.status, rule.indexes = status_of(rule) .. (rule.warning and '; warning: ' .. rule.warning or ''), nil
+    if rule.members then
+      local count = rule.members == 0 and 'no namespace yet' or rule.members == 1 and '1 namespace' or rule.members .. ' namespaces'
+      rule.scope = ('%s (%s)'):format(rule.scope, count)
+      if rule.holds and answer.namespaces < answer.namespaces_now then
+        rule.holds, rule.status = false, 'does not cover the newest namespaces yet'
+      end
+    end
   end
   for i, id in ipairs(answer.other_rules_on) do stores[i] = tostring(id) end
   local why = answer.awaits_plan and 'the newest revision waits for its first plan' or answer.held

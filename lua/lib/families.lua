@@ -79,21 +79,34 @@ end
 ---@return boolean
 function families.is_narrower(inner, outer) return compile(outer)(inner) and not compile(inner)(outer) end
 
+--- Returns a pattern or a name whose names fit both patterns; nil if there is none.
+---@param a string
+---@param b string
+---@return string?
+function families.common(a, b)
+  local tried = {}
+  local function meet(i, k) -- the rests of both patterns, from these positions on
+    local x, y, place = a:sub(i, i), b:sub(k, k), i * (#b + 2) + k
+    if tried[place] then return nil end
+    tried[place] = true
+    local function after(c, rest) return rest and c .. rest end
+    if x == '*' then return y ~= '' and after(y, meet(i, k + 1)) or after(y == '*' and y or '', meet(i + 1, k)) end
+    if y == '*' then return x ~= '' and after(x, meet(i + 1, k)) or meet(i, k + 1) end
+    if x == '' or y == '' then return x == y and '' or nil end
+    return (x == y or x == '?' or y == '?') and after(x == '?' and y or x, meet(i + 1, k + 1)) or nil
+  end
+  return meet(1, 1)
+end
+
 --- Returns true if some name fits both patterns.
 ---@param a string
 ---@param b string
 ---@return boolean
-function families.overlap(a, b)
-  local tried = {}
-  local function meet(i, k) -- the rests of both patterns, from these positions on
-    local x, y, place = a:sub(i, i), b:sub(k, k), i * (#b + 2) + k
-    if tried[place] then return false end
-    tried[place] = true
-    if x == '*' or y == '*' then return x ~= '' and meet(i + 1, k) or y ~= '' and meet(i, k + 1) end
-    if x == '' or y == '' then return x == y end
-    return (x == y or x == '?' or y == '?') and meet(i + 1, k + 1)
-  end
-  return meet(1, 1)
-end
+function families.overlap(a, b) return families.common(a, b) ~= nil end
+
+--- For a temporary namespace of `flotilla restore`, returns the name that it will get, or the start of a long one.
+---@param name string
+---@return string?
+function families.restored_as(name) return name:match(RESTORING) end
 
 return families

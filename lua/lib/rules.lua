@@ -11,6 +11,7 @@ local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
 local hooks = require 'lib.rules.hooks'
 local latency = require 'lib.rules.latency'
+local members = require 'lib.rules.members'
 local mistakes = require 'lib.rules.mistakes'
 local ranges = require 'lib.rules.ranges'
 local redis_splits = require 'lib.redis_splits'
@@ -133,6 +134,7 @@ function rules.try(view)
   for _, rule in ipairs(checked) do
     namespaces[rule.scope.namespace or 'default'] = namespaces.default
     has_learners = has_learners or rule.given.learners ~= nil
+    warning = warning or members.odd_name(rule)
   end
   local placed, region, of_view = soft.place(checked, namespaces), assert(view:region(u64(2))), rules.of(view)
   local reads_cpu = false

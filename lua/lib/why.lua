@@ -239,13 +239,16 @@ end
 
 -- ---- The answer ---------------------------------------------------------------------------------------------------
 
---- Returns what each of these rules sets, such as "may_hold, voters = 5".
+--- Returns what each of these rules sets, such as "may_hold, voters = 5". That of a family also names the member.
 ---@param view kv.View
+---@param region kv.Region
 ---@param covering { name: string }[]
 ---@return string[]  '' for a rule that this node does not have
-local function describe_rules(view, covering)
-  local given, texts = {}, {}
-  for _, rule in ipairs(require('lib.rules').of(view):list()) do given[rule.name] = rule.given end
+local function describe_rules(view, region, covering)
+  local given, files, texts = {}, {}, {}
+  for _, rule in ipairs(require('lib.rules').of(view):list()) do
+    given[rule.name], files[rule.name] = rule.checked.written or rule.given, rule.checked.scope.family and rule.checked.file
+  end
   for i, rule in ipairs(covering) do
     local words = {}
     for field, value in pairs(given[rule.name] or {}) do
@@ -254,7 +257,8 @@ local function describe_rules(view, covering)
         words[#words + 1] = (type(value) == 'function' or type(value) == 'table') and field or ('%s = %s'):format(field, tostring(value))
       end
     end
-    texts[i] = table.concat(words, ', ')
+    local member = words[1] and files[rule.name] and not region.straddles and region.namespace
+    texts[i] = table.concat(words, ', ') .. (member and (' for %s, in %s'):format(member, files[rule.name]) or '')
   end
   return texts
 end
@@ -270,7 +274,7 @@ return function(policy, view, params, state, facts)
   local plan = not facts.plan_error and rounds.last_plan(view, state)
   local trial = plan and try_passes(view, region, plan)
   if plan and trial then add_notes(trial, plan.params) end
-  local answer = { notes = trial and trial.notes or {}, changes = {}, says = describe_rules(view, facts.rules),
+  local answer = { notes = trial and trial.notes or {}, changes = {}, says = describe_rules(view, region, facts.rules),
     has_reasons = (trial or policy.why) and true or false }
   local own_state = policy.why and deep_copy(state, {})
   local function add_own(texts, store)

@@ -26,7 +26,7 @@
 ---@field latency_score fun(role: 'leader'|'voter', store: kv.RuleStore): number what `lowest_latency` gives the store
 
 ---@class kv.RuleScope
----@field namespace? string default: 'default'
+---@field namespace? string a name, or a pattern such as 'tenant-*'; default: 'default'
 ---@field prefix? string
 ---@field prefixes? string[]
 ---@field from? string the first key

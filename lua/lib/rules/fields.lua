@@ -135,7 +135,7 @@ fields.rule = {
 
 ---@type table<string, kv.Field>
 fields.scope = {
-  namespace = field(text(64, "a namespace's name"), "default: 'default'"),
+  namespace = field(text(64, "a namespace's name"), "a name, or a pattern such as 'tenant-*'; default: 'default'"),
   prefix = field(key, 'the keys that begin with it'),
   prefixes = { doc = 'the keys that begin with any of them',
     what = ('a list of one or more keys of 1 to %d bytes'):format(KEY_BYTES_MAX),

@@ -4,8 +4,10 @@ local counts = require 'lib.rules.counts'
 local known = require 'lib.rules.fields'
 local keys_of = require 'lib.rules.keys_of'
 local latency = require 'lib.rules.latency'
+local members = require 'lib.rules.members'
 local parts_text = require 'lib.parts_text'
 local ranges = require 'lib.rules.ranges'
+local samples = require 'lib.rules.samples'
 local units = require 'lib.units'
 
 local files = {}
@@ -22,6 +24,8 @@ local OBEYED_BY = {
   [5] = { 'lib.rules.hard', 'lib.rules.relations', 'lib.rules', 'lib.ranks' },
   [6] = { 'lib.rules.hard', 'lib.rules.areas', 'lib.rules', 'passes.repairs', 'passes.splits' },
 }
+local FAMILIES_VERSION = 7
+local FAMILIES_OBEYED_BY = { 'lib.rules.hard', 'lib.rules.soft', 'lib.rules.unmet' }
 
 ---@class kv.Scope a checked scope
 ---@field namespace? string  nil: the whole cluster
@@ -32,12 +36,15 @@ local OBEYED_BY = {
 ---@field bounds kv.Bounds    of its keys, as lib/rules/keys_of.lua writes them
 --- Only if it is more than one range; the fields above are then those of the first part. Of the whole cluster: what is left out.
 ---@field parts? kv.ScopePart[]
+---@field family? kv.Family   only with a pattern. The fields above then take that for the name of one namespace
+---@field sampled? kv.Bounds  with `family`: its keys in the sample namespaces of lib/rules/samples.lua
 
 ---@class kv.CheckedRule
 ---@field name string
 ---@field file string
 ---@field scope kv.Scope
 ---@field given kv.Rule  as the file has returned it
+---@field written? kv.Rule  if `given` has only the fields for a family as a whole: all of them
 ---@field apart? table<string, true>  the rules that its `apart_from` names, or whose `apart_from` names it
 ---@field version? integer  of the cluster, which it needs at least
 ---@field has_units? boolean  a size or a time was written as text; `given` now has its number
@@ -202,7 +209,8 @@ local function check_combinations(rule)
       COUNTED_PIECES_MAX)
   end
   for _, field in ipairs { 'split_at', 'split_key' } do
-    check(not (given[field] and scope.namespace and scope.parts and scope.parts[2]), field, '%s needs a scope in one namespace', field)
+    local is_one = not (scope.namespace and scope.parts and scope.parts[2]) or scope.family and scope.family.has_members
+    check(is_one or not given[field], field, '%s needs a scope in one namespace', field)
   end
 end
 
@@ -217,9 +225,11 @@ local function check_rule(given, name, file, line_of)
   if type(given) ~= 'table' then files.fail(rule, '', ('a rule must be a table, not %s'):format(show(given))) end
   check_fields(rule, 'a rule', given, known.rule)
   check_fields(rule, 'split', given.split or {}, known.split)
-  local scope = keys_of(check_scopes(rule, 'scope'), check_scopes(rule, 'except'), show)
+  local included, excluded = check_scopes(rule, 'scope'), check_scopes(rule, 'except')
+  local scope = keys_of(included, excluded, show)
   if not scope then files.fail(rule, 'except', 'the scope is empty: except leaves none of its keys') end
   rule.name, rule.scope = given.name or name, assert(scope)
+  rule.scope.family = members.family_of(included, excluded)
   check_combinations(rule)
   if given.lowest_latency then rule.given = latency.with_preferences(given) end
   return rule
@@ -273,14 +283,29 @@ end
 -- Raises an error if the folder has an earlier copy of a module that must know the fields of the rule.
 ---@param rule kv.CheckedRule
 local function check_obeyed(rule)
-  for version = 4, rule.version or 3 do
-    for _, name in ipairs(OBEYED_BY[version]) do
+  local function check(modules, version)
+    for _, name in ipairs(modules) do
       if (tonumber(require(name).version) or 3) < version then
         files.fail(rule, '', ("your %s.lua would ignore a newer field of this rule: delete it, or begin with a copy of today's")
           :format((name:gsub('%.', '/'))))
       end
     end
   end
+  for version = 4, rule.version or 3 do check(OBEYED_BY[version], version) end
+  if rule.scope.family then check(FAMILIES_OBEYED_BY, FAMILIES_VERSION) end
+end
+
+---@param rule kv.CheckedRule
+---@return kv.Bounds  by which its scope is compared with others
+local function keys_of_rule(rule) return rule.scope.sampled or rule.scope.bounds end
+
+-- If one of two overlapping scopes has a pattern, returns where they overlap and what to do; else an empty text.
+---@param a kv.CheckedRule
+---@param b kv.CheckedRule
+---@return string
+local function overlap_of_families(a, b)
+  local shared = ranges.minus(keys_of_rule(a), ranges.minus(keys_of_rule(a), keys_of_rule(b)))[1]:match '^[^%z\1]+'
+  return shared and (a.scope.family or b.scope.family) and ('. Both cover %s: leave that out of one with `except`'):format(shared) or ''
 end
 
 -- Orders scopes so that one comes after all that contain it.
@@ -288,7 +313,7 @@ end
 ---@param b kv.CheckedRule
 ---@return boolean
 local function is_before(a, b)
-  local before = ranges.is_before(a.scope.bounds, b.scope.bounds)
+  local before = ranges.is_before(keys_of_rule(a), keys_of_rule(b))
   return before or before == nil and a.name < b.name
 end
 
@@ -297,16 +322,16 @@ end
 local function check_agreement(rules)
   local open = {} -- setting -> the earlier rules with it, of which later scopes may be a part
   for _, rule in ipairs(rules) do
-    local inner = rule.scope.bounds
+    local inner = keys_of_rule(rule)
     for name, value in pairs(files.settings(rule.given)) do
       local still_open = { { rule = rule, value = value } }
       for _, earlier in ipairs(open[name] or {}) do
-        local outer = earlier.rule.scope.bounds
+        local outer = keys_of_rule(earlier.rule)
         if outer[#outer] > inner[1] then
           if earlier.value ~= value and (ranges.is_before(outer, inner) == nil
             or ranges.minus(inner, outer)[1] and ranges.overlap(inner, outer)) then
-            files.fail(rule, name, ('%s = %s contradicts %s = %s in %s: the scopes overlap, and neither is narrower'):format(
-              name, tostring(value), name, tostring(earlier.value), earlier.rule.where(name)))
+            files.fail(rule, name, ('%s = %s contradicts %s = %s in %s: the scopes overlap, and neither is narrower%s'):format(
+              name, tostring(value), name, tostring(earlier.value), earlier.rule.where(name), overlap_of_families(rule, earlier.rule)))
           end
           still_open[#still_open + 1] = earlier
         end
@@ -326,7 +351,7 @@ local function link_apart(rule, by_name)
   check(other, 'apart_from names the rule %s, which does not exist: %s', not other and suggest(name, by_name):sub(1, 200))
   check(#other.scope.bounds <= 2 * COUNTED_PIECES_MAX, 'apart_from names the rule %s, whose scope has more than %d ranges',
     COUNTED_PIECES_MAX)
-  check(not ranges.overlap(rule.scope.bounds, other.scope.bounds),
+  check(not ranges.overlap(keys_of_rule(rule), keys_of_rule(other)),
     'apart_from names the rule %s, but their scopes overlap: leave the shared keys out with `except`')
   rule.apart, other.apart = rule.apart or {}, other.apart or {}
   rule.apart[name], other.apart[rule.name] = true, true
@@ -350,10 +375,12 @@ function files.check(modules, line_of)
       pieces, rule.version = pieces + #rule.scope.bounds / 2, version_of(given)
       check_obeyed(rule)
       if rule.has_units then rule.version = math.max(rule.version or 0, 6) end -- no other module sees the units
+      if rule.scope.family then rule.version = FAMILIES_VERSION end
       if pieces > PIECES_MAX then files.fail(rule, 'scope', ('the scopes of all rules have more than %d ranges'):format(PIECES_MAX)) end
       rules[#rules + 1], by_name[rule.name] = rule, rule
     end
   end
+  samples.take(rules, files.fail)
   table.sort(rules, is_before)
   check_agreement(rules)
   for _, rule in ipairs(rules) do

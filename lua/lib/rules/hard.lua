@@ -9,14 +9,16 @@ local exclusive = require 'lib.rules.exclusive'
 local files = require 'lib.rules.files'
 local hooks = require 'lib.rules.hooks'
 local machines = require 'lib.machines'
+local members = require 'lib.rules.members'
 local mistakes = require 'lib.rules.mistakes'
 local ranges = require 'lib.rules.ranges'
 local records = require 'lib.rules.records'
+local rule_rows = require 'lib.rules.rows'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 local values_of = require 'lib.values'
 
-local hard = { version = 6 } -- of the cluster: it knows the fields of rules up to that
+local hard = { version = 7 } -- of the cluster: it knows the fields of rules up to that
 
 local REASONS_MAX, REASON_BYTES_MAX = 255, 120 -- for one rule: an answer is one byte
 local PROBLEMS_MAX = 20 -- that are spelt out, so that the loss of a store hardly lengthens the table
@@ -49,6 +51,8 @@ local PEERS_MAX = 9
 ---@field keeps_answers? true  a hook fails, so some answers are those of the table before
 ---@field params? table
 ---@field indexes? string[]  those of its scope, if it has may_hold. A push of an app must not rename them
+---@field members? integer   of its family, that this row covers; only if `scope` has a pattern
+---@field family? number     a hash of a scope with patterns. A rollback compares it, so that it loosens nothing for future members
 ---@field divides? true      its split_key says where the buckets of its namespace may be divided
 
 ---@class kv.RuleTable
@@ -165,17 +169,15 @@ end
 
 ---@param rule kv.CheckedRule
 ---@param stores kv.TableStore[]
----@param range? kv.Range
----@return kv.TableRule
-local function make_row(rule, stores, range)
+---@return kv.TableRule  without a range
+local function make_row(rule, stores)
   local given, params = rule.given, values_of(rule.given.params)
-  local row = { name = rule.name, scope = rule.scope.text, from = range and range.from, to = range and range.to, reasons = {},
+  local row = { name = rule.name, scope = rule.scope.text, family = rule.scope.family and rule.scope.family.hash, reasons = {},
     indexes = rule.given.may_hold and rule.scope.indexes,
     voters = given.voters, learners = areas.of(given) and 'all' or given.learners, isolate = given.isolate,
-    params = given.params and params, max_per = given.max_per, gaps = range and range.gaps }
+    params = given.params and params, max_per = given.max_per }
   local limits = counts.limits(given)
   if given.min_per then counts.add_minimums(row, given.min_per, stores) end
-  row.divides = range and given.split_key and soft.has_plain_buckets(range.namespace) or nil
   row.voter = (given.may_hold or next(limits)) and ask(row, stores, function(store)
     for label in pairs(limits) do
       if not store.labels[label] then return false, 'it has no label ' .. label end
@@ -366,14 +368,16 @@ end
 -- Returns the greatest number of replicas of the namespaces that have keys in a range; that of `default` if none has.
 ---@param namespaces table<string, kv.Namespace>
 ---@param by_id table<integer, kv.Namespace>
+---@param newest integer  the greatest id
 ---@param from string
 ---@param to? string
 ---@return integer
-local function replicas_in(namespaces, by_id, from, to)
+local function replicas_in(namespaces, by_id, newest, from, to)
   local first, most = scopes.decode(from), nil
   if to and to <= scopes.encode(first + 1) then return (by_id[first] or namespaces.default).replicas end
-  for id, namespace in pairs(by_id) do
-    if id >= first and (not to or scopes.encode(id) < to) then most = math.max(most or 0, namespace.replicas) end
+  local last = to and scopes.decode(to)
+  for id = first, last and last - (to == scopes.encode(last) and 1 or 0) or newest do
+    if by_id[id] then most = math.max(most or 0, by_id[id].replicas) end
   end
   return most or namespaces.default.replicas
 end
@@ -415,7 +419,8 @@ local function find_shortages(saved, segments, stores, namespaces, report)
   end
   for i, segment in ipairs(segments) do
     local to = segments[i + 1] and segments[i + 1].from
-    local replicas, has_records = replicas_in(namespaces, by_id, segment.from, to), records.are_all_of(namespaces, segment.from, to)
+    local replicas = replicas_in(namespaces, by_id, saved.namespaces, segment.from, to)
+    local has_records = records.are_all_of(namespaces, segment.from, to)
     local alike, kind = known[segment.rules] or {}, has_records and 'records' or replicas
     bytes[i] = alike[kind] or check_segment(saved, segment, stores, replicas, has_records and report_for_records or report)
     known[segment.rules], alike[kind] = alike, bytes[i]
@@ -471,30 +476,30 @@ end
 ---@return kv.RuleTable
 function hard.tabulate(rules, digest, stores, namespaces)
   local saved = { digest = digest, stores = {}, values = {}, rules = {}, namespaces = 0 }
-  local checked, problems, ranges_of, reserving, usable = {}, 0, ranges.resolver(namespaces), {}, {}
+  local checked, problems, ranges_of, reserving, usable = {}, 0, members.resolver(namespaces), {}, {}
+  local rows = rule_rows.new(checked, records.adder(rules, namespaces))
   local function report(row, field, why)
     if row.problem then return end
     local rule = checked[row]
     local given = rule.given
     local line = row.name ~= rule.name and 'exclusive' or given[field] ~= nil and field or given.isolate and 'isolate'
       or given.max_per and 'max_per' or 'voters'
-    problems = problems + 1
+    problems, why = problems + 1, rows.failing[row] and ('for %s: %s'):format(rows.failing[row], why) or why
     row.problem = problems <= PROBLEMS_MAX and ('%s: %s'):format(rule.where(line), why) or 'see above'
   end
   for _, namespace in pairs(namespaces) do saved.namespaces = math.max(saved.namespaces, namespace.id) end
   for i, store in ipairs(stores) do saved.stores[i], usable[i] = store.id, store.usable and '\1' or '\0' end
   saved.machines = machines.first_columns(stores)
-  local add_records = records.adder(rules, namespaces)
   for _, rule in ipairs(rules) do
+    local rated = make_row(rule, stores) -- the hooks of a rule without a range run too, so that their errors show at once
     local covered, why = ranges_of(rule.scope)
-    for i, range in ipairs(covered) do covered[i] = add_records(range, rule.scope) end
-    for i = 1, math.max(#covered, 1) do -- the hooks of a rule without a range run too, so that their errors show at once
-      local row = make_row(rule, stores, covered[i])
-      saved.rules[#saved.rules + 1], checked[row] = row, rule
-      if why then report(row, rule.scope.namespace and 'scope' or 'except', why) end
+    local own = rows:of_rule(rule, rated, covered, why ~= nil)
+    for _, row in ipairs(own) do
+      saved.rules[#saved.rules + 1] = row
+      if why and not row.members then report(row, rule.scope.namespace and 'scope' or 'except', why) end
     end
     if rule.given.exclusive then
-      local row = exclusive.row(saved.rules[#saved.rules], covered)
+      local row = exclusive.row(rated, own)
       saved.rules[#saved.rules + 1], reserving[#reserving + 1], checked[row] = row, row, rule
     end
     local labels, learner_label = counts.limits(rule.given), areas.of(rule.given)
@@ -510,11 +515,13 @@ function hard.tabulate(rules, digest, stores, namespaces)
     read_labels(rule, stores)
   end
   saved.usable = saved.version and table.concat(usable)
-  local segments = ranges.index(saved.rules)
+  local function check(segment, replicas, note) check_segment(saved, segment, stores, replicas, note) end
+  local segments = rows:set_failing_apart(saved, check)
   exclusive.find_rivals(reserving, stores, checked, report)
   find_shortages(saved, segments, stores, namespaces, report)
   for _, row in ipairs(saved.rules) do
     if row.name == checked[row].name then check_preferences(row, checked[row], segments, stores) end
+    if row.members == 0 then rows:check_new_member(row, segments[#segments], namespaces.default.replicas, check) end
   end
   return saved
 end

@@ -2,21 +2,23 @@
 -- only the passes obey them.
 local files = require 'lib.rules.files'
 local hooks = require 'lib.rules.hooks'
+local members = require 'lib.rules.members'
 local ranges = require 'lib.rules.ranges'
 local relations = require 'lib.rules.relations'
 local scopes = require 'lib.rules.scopes'
 local values_of = require 'lib.values'
 
-local soft = {}
+local soft = { version = 7 } -- as in lib/rules/hard.lua
 
 local SPLIT_KEYS_MAX = 1000 -- of one rule
 local BUCKET_BYTES = 2
 
 ---@class kv.PlacedRule: kv.Range a rule whose scope exists
 ---@field checked kv.CheckedRule
----@field name string
+---@field name string    for people: with the member, if there is one
 ---@field given kv.Rule
 ---@field params table
+---@field member? string  the one namespace of a family to which it applies
 
 ---@class kv.Prefs all soft rules of a segment together
 ---@field prefer_replica kv.PlacedRule[]
@@ -45,12 +47,21 @@ placed.__index = placed
 ---@param namespaces table<string, kv.Namespace>
 ---@return kv.SoftRules
 function soft.place(rules, namespaces)
-  local list, ordered, ranges_of = {}, {}, ranges.resolver(namespaces)
+  local list, ordered, ranges_of = {}, {}, members.resolver(namespaces)
   for _, namespace in pairs(namespaces) do ordered[namespace.id] = not namespace.hashed end
   for _, rule in ipairs(rules) do
+    local params = values_of(rule.given.params)
+    local function place(checked, range, namespace, member)
+      list[#list + 1] = { checked = checked, name = member and ('%s (%s)'):format(rule.name, member) or rule.name, member = member,
+        given = checked.given, params = params, from = range.from, to = range.to, gaps = range.gaps, namespace = namespace }
+    end
     for _, range in ipairs((ranges_of(rule.scope))) do
-      list[#list + 1] = { checked = rule, name = rule.name, given = rule.given, params = values_of(rule.given.params),
-        from = range.from, to = range.to, gaps = range.gaps, namespace = range.namespace }
+      local whole, each
+      if range.members then whole, each = members.divide(rule) end
+      place(whole or rule, range, range.namespace)
+      for _, member in ipairs(each and range.members or {}) do
+        place(each, ranges.of_bounds(member.bounds), member.namespace, member.name)
+      end
     end
   end
   return setmetatable({ rules = list, segments = ranges.index(list), prefs = {}, ordered = ordered }, placed)
@@ -221,14 +232,17 @@ local function boundaries_of(rule, context)
   return boundaries
 end
 
--- Returns the encoded keys that must be boundaries now, each with the name of its rule.
+-- Returns the encoded keys that must be boundaries now, each with the name of its rule. A member that a rule treats by
+-- itself needs its own regions.
 ---@param now number
 ---@param cluster? kv.Totals
 ---@return table<string, string>
 function placed:boundaries(now, cluster)
   local boundaries = {}
   for _, rule in ipairs(self.rules) do
-    local list = rule.given.split_at and hooks.call(rule.checked, 'split_at', boundaries_of, rule, soft.context(now, nil, cluster))
+    if rule.member then boundaries[rule.from] = rule.name end
+    local is_asked = rule.given.split_at and not (rule.member and rule.namespace.hashed) -- one member must not stop the hook for all
+    local list = is_asked and hooks.call(rule.checked, 'split_at', boundaries_of, rule, soft.context(now, nil, cluster))
     for _, key in ipairs(list or {}) do boundaries[key] = rule.name end
   end
   return boundaries

@@ -8,7 +8,7 @@ local ranges = require 'lib.rules.ranges'
 local ranks = require 'lib.ranks'
 local values_of = require 'lib.values'
 
-local unmet = {}
+local unmet = { version = 7 } -- as in lib/rules/hard.lua
 
 local WORK_MAX = 8000    -- of one plan: a store that is counted for a range, or scored for a region, is 1
 local REGIONS_SCORED = 8 -- of one scope
@@ -164,8 +164,8 @@ local function preference(hook)
       for _, store in ipairs(at.prefs[hook][#at.prefs[hook]] == rule and not region.to and inquiry.stores or {}) do
         local is_better = steps(inquiry, region, hook, store.id) - has >= ranks.CLEAR_STEPS
         if is_better and is_open(inquiry.rules, region, store.id, leads) then
-          return ('store %s scores higher than %s of region %s'):format(tostring(store.id), leads and 'the leader' or 'every replica',
-            tostring(region.id))
+          return ('store %s scores higher than %s of region %s%s'):format(tostring(store.id), leads and 'the leader' or 'every replica',
+            tostring(region.id), rule.checked.scope.family and region.namespace and ' in ' .. region.namespace or '')
         end
       end
     end
@@ -195,7 +195,8 @@ local function examine(inquiry, rule, earlier)
     local what = rule.given[each.field] and each.check(inquiry, rule)
     if what then
       local field = rule.given.lowest_latency and each.field:find '^prefer_' and 'lowest_latency' or each.field
-      return { field = field, text = ('%s: %s: %s'):format(rule.checked.where(field), field, what),
+      local whose = rule.member and ' for ' .. rule.member or ''
+      return { field = field, text = ('%s: %s%s: %s'):format(rule.checked.where(field), field, whose, what),
         shown_at = math.min(inquiry.rules.view.now + (each.lasting_ms or 0), earlier and earlier.shown_at or math.huge) }
     end
   end
@@ -228,10 +229,10 @@ function unmet.find(rules, verdicts)
     verdicts.last, verdicts[i] = i, examine(inquiry, list[i], verdicts[i])
   end
   for i, rule in ipairs(list) do
-    local verdict = verdicts[i]
-    if verdict and verdict.shown_at <= rules.view.now and not texts[rule.name] then
+    local verdict, name = verdicts[i], rule.checked.name
+    if verdict and verdict.shown_at <= rules.view.now and not texts[name] then
       count = count + 1
-      texts[rule.name] = count <= TEXTS_MAX and verdict.text or verdict.field
+      texts[name] = count <= TEXTS_MAX and verdict.text or verdict.field
     end
   end
   return count > 0 and texts or nil

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/codec.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "pd/check_proposal.h"
@@ -393,6 +394,7 @@ struct pd_rules_tally {
     struct rule_tally {
         size_t broken, forced; /* regions */
         uint64_t example;      /* the first one that breaks the rule */
+        uint32_t member;       /* the namespace in which that begins; 0 if it straddles a scope */
         enum pd_loss survives;
     } rules[];
 };
@@ -434,6 +436,8 @@ static void tally_rule(struct rule_tally *tally, const struct pd_view *view, con
         if (pd_rules_are_kept(t, rule, r))
             continue;
         tally->forced += r->forced;
+        if (tally->broken == 0 && !r->straddles && r->start_key.len >= 4)
+            tally->member = load_u32_be(r->start_key.data);
         tally->example = tally->broken++ == 0 ? r->id : tally->example;
     }
 }
@@ -460,11 +464,12 @@ void pd_enforce_describe_unmet(const struct pd *pd, const struct pd_rule *rule, 
 }
 
 /* Describes a rule, with the number of regions that break it, and the first of them. */
-static void describe_rule(const struct pd *pd, const struct pd_rule *rule,
-                          const struct rule_tally *tally, struct value *ret)
+static void describe_rule(const struct pd *pd, const struct pd_view *view,
+                          const struct pd_rule *rule, const struct rule_tally *tally,
+                          struct value *ret)
 {
     static const char *const copied[] = { "name",    "scope",  "problem", "prefers_none",
-                                          "warning", "params", "indexes" };
+                                          "warning", "params", "indexes", "members" };
     const struct pd_region *first =
         pd_regions_find_by_key(&pd->regions, pd->rules.table->segments[rule->first].from);
     uint64_t example = tally->broken > 0                ? tally->example
@@ -480,6 +485,10 @@ static void describe_rule(const struct pd *pd, const struct pd_rule *rule,
     value_set_number(ret, "forced", (double)tally->forced);
     if (!holds && example != 0)
         value_set_u64(ret, "example", example);
+    for (size_t i = 0; !holds && value_get(ret, "members") != NULL && i < view->namespace_count;
+         i++)
+        if (view->namespaces[i].id == tally->member)
+            value_set_text(ret, "member", view->namespaces[i].name);
     pd_enforce_describe_unmet(pd, rule, ret);
     pd_survival_set(ret, tally->survives);
 }
@@ -527,6 +536,6 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
     list = value_set(ret, "rules");
     value_put_list(list);
     for (size_t i = 0; s->table != NULL && tally != NULL && i < s->table->count; i++)
-        describe_rule(pd, &s->table->items[i], &tally->rules[i], value_add(list));
+        describe_rule(pd, view, &s->table->items[i], &tally->rules[i], value_add(list));
     pd_enforce_drop_tally(&own);
 }

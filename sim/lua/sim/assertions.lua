@@ -22,7 +22,10 @@ function cluster:assert_rules_hold()
   for _, rule in ipairs(answer.rules) do
     if rule.problem or not rule.holds then
       local violations = rule.regions == 1 and '1 region violates it' or rule.regions .. ' regions violate it'
-      broken[#broken + 1] = ("rule '%s' does not hold: %s"):format(rule.name, rule.problem or violations)
+      broken[#broken + 1] = ("rule '%s' does not hold: %s"):format(rule.name,
+        rule.problem or violations .. (rule.member and ', first in ' .. rule.member or ''))
+    elseif rule.members and answer.namespaces < answer.namespaces_now then
+      broken[#broken + 1] = ("rule '%s' does not cover the newest namespaces yet: call c:settle() first"):format(rule.name)
     end
   end
   if #broken > 0 then self:_fail(table.concat(broken, '\n')) end

@@ -1,0 +1,234 @@
+-- flotilla: lib/rules/members.lua
+-- Scopes with patterns (lib/families.lua) as ranges of encoded keys. Hooks do not see the namespace, so all members of a
+-- family share one range with gaps, and one row in the table of hard rules:
+--
+--   namespaces   [ tenant-a )[ tenant-b )[ shop )[ tenant-c )
+--   tenant-*     [ ......................)       [ ........ )
+local families = require 'lib.families'
+local keys_of = require 'lib.rules.keys_of'
+local ranges = require 'lib.rules.ranges'
+local scopes = require 'lib.rules.scopes'
+
+local members = {}
+
+local RESTORING_NAME_BYTES = 45 -- as in lib/rules/scopes.lua
+local NAMES_SHOWN = 3
+local HASH_PRIME = 2 ^ 44 - 17
+
+---@class kv.Family a scope with a pattern in `scope` or `except`
+---@field items { namespace: string, keys: kv.RuleScope, excludes: boolean }[]  what these two list
+---@field patterns string[]
+---@field hash number          of the items
+---@field has_members boolean  `scope` has a pattern
+---@field is_cluster boolean   there is no `scope`
+
+---@class kv.Member
+---@field name string
+---@field namespace kv.Namespace
+---@field bounds kv.Bounds  of its encoded keys in the scope
+
+---@class kv.FamilyRange: kv.Range
+---@field members? kv.Member[]  by name; nil unless `scope` has a pattern
+
+--- Gives the names that a name or pattern stands for. `excludes`: it is in `except`.
+---@alias kv.NameFinder fun(text: string, excludes: boolean): string[]
+
+---@param given table
+---@return table
+local function copy_of(given)
+  local copy = {}
+  for name, value in pairs(given) do copy[name] = value end
+  return copy
+end
+
+--- An invalid pattern counts as a name that no namespace has, as it did before there were patterns.
+---@param text string
+---@return boolean
+local function is_valid_pattern(text) return families.is_pattern(text) and not families.why_invalid(text) end
+
+--- Returns a warning if a rule names a namespace that cannot exist, as with a pattern in another syntax.
+---@param rule kv.CheckedRule
+---@return string?
+function members.odd_name(rule)
+  for _, field in ipairs { 'scope', 'except' } do
+    local given = rule.given[field] or {}
+    for _, scope in ipairs(given[1] and given or { given }) do
+      local why = scope.namespace and families.why_invalid(scope.namespace:sub(1, 63) .. '*')
+      if why then return ('%s: %s'):format(rule.where(field), why) end
+    end
+  end
+end
+
+--- Returns the family of a rule's scopes; nil if they have no valid pattern.
+---@param included kv.RuleScope[]
+---@param excluded kv.RuleScope[]
+---@return kv.Family?
+function members.family_of(included, excluded)
+  local family = { items = {}, patterns = {}, hash = 0, has_members = false, is_cluster = not included[1] }
+  for _, list in ipairs { included, excluded } do
+    for _, given in ipairs(list) do
+      local item = { namespace = given.namespace or 'default', keys = copy_of(given), excludes = list == excluded }
+      family.items[#family.items + 1], item.keys.namespace = item, ''
+      if is_valid_pattern(item.namespace) then
+        family.patterns[#family.patterns + 1], family.has_members = item.namespace, family.has_members or not item.excludes
+      end
+    end
+  end
+  if not family.patterns[1] then return nil end
+  for _, item in ipairs(family.items) do
+    local text = (item.excludes and '-' or '+') .. item.namespace .. table.concat(assert(keys_of({ item.keys }, {}, tostring)).bounds)
+    for i = 1, #text do family.hash = (family.hash * 257 + text:byte(i)) % HASH_PRIME end
+  end
+  return family
+end
+
+--- Returns the keys that a family has in each namespace; of the whole cluster, those that it leaves out. In these bounds
+--- "\0eu/" is a key, and "\1" the end of the namespace. Namespaces with the same keys share their bounds.
+---@param family kv.Family
+---@param find kv.NameFinder
+---@return table<string, kv.Bounds>
+function members.keys(family, find)
+  local choices, by_choice, keys = {}, {}, {} -- a choice: the numbers of the items that name a namespace, as text
+  for i, item in ipairs(family.items) do
+    for _, name in ipairs(find(item.namespace, item.excludes)) do choices[name] = (choices[name] or ' ') .. i .. ' ' end
+  end
+  for name, choice in pairs(choices) do
+    if by_choice[choice] == nil then
+      local added, removed = {}, {}
+      for i in choice:gmatch '%d+' do
+        local item = family.items[tonumber(i)]
+        table.insert(item.excludes and not family.is_cluster and removed or added, item.keys)
+      end
+      local scope = added[1] and keys_of(added, removed, tostring)
+      by_choice[choice] = scope and scope.bounds or false
+    end
+    keys[name] = by_choice[choice] or nil
+  end
+  return keys
+end
+
+--- Returns the finder for the namespaces of a cluster. One that `flotilla restore` fills counts as what it will be called.
+--- Its temporary name may have only the start of that. It is then in a scope if it may be, and left out only if it must be.
+---@param namespaces table<string, kv.Namespace>
+---@return kv.NameFinder
+local function finder_of(namespaces)
+  local stems, found = {}, { [true] = {}, [false] = {} }
+  for name in pairs(namespaces) do stems[name] = families.restored_as(name) end
+  return function(text, excludes)
+    if found[excludes][text] then return found[excludes][text] end
+    local names, matches = families.members(text, namespaces), next(stems) and families.matcher(text)
+    for name, stem in pairs(stems) do
+      local final = #stem < RESTORING_NAME_BYTES and stem or stem .. '*'
+      if matches(final) or not excludes and final ~= stem and families.overlap(text, final) then names[#names + 1] = name end
+    end
+    found[excludes][text] = names
+    return names
+  end
+end
+
+---@param list kv.Member[]
+---@return kv.Bounds
+local function bounds_of(list)
+  local starts, ends = {}, {}
+  for _, member in ipairs(list) do
+    local bounds = member.bounds
+    for i = 1, #bounds, 2 do starts[#starts + 1], ends[#ends + 1] = bounds[i], bounds[i + 1] end
+  end
+  return ranges.union(starts, ends)
+end
+
+---@param list kv.Member[]  not empty
+---@return kv.FamilyRange
+local function range_of(list)
+  local range = ranges.of_bounds(bounds_of(list)) --[[@as kv.FamilyRange]]
+  range.namespace, range.members = list[1].namespace, list
+  return range
+end
+
+--- Divides the range of a family into that of the members that fail a test, and that of those that pass it.
+---@param range kv.FamilyRange
+---@param test fun(member: kv.Member): any
+---@return kv.FamilyRange[]  only the given one, if its members are all alike
+---@return kv.Member[]       those that pass
+function members.partition(range, test)
+  local failing, passing = {}, {}
+  for _, member in ipairs(range.members or {}) do table.insert(test(member) and passing or failing, member) end
+  return failing[1] and passing[1] and { range_of(failing), range_of(passing) } or { range }, passing
+end
+
+---@param list { name: string }[]
+---@return string  such as "tenant-a, tenant-b, tenant-c and 5 more"
+function members.show(list)
+  local names = {}
+  for i = 1, math.min(#list, NAMES_SHOWN) do names[i] = list[i].name end
+  return table.concat(names, ', ') .. (#list > NAMES_SHOWN and (' and %d more'):format(#list - NAMES_SHOWN) or '')
+end
+
+--- Returns the members of a family, and why it lacks some keys that it names.
+---@param family kv.Family
+---@param namespaces table<string, kv.Namespace>
+---@param find kv.NameFinder
+---@return kv.Member[]
+---@return string?
+local function list_members(family, namespaces, find)
+  local list, hashed = {}, {}
+  for name, keys in pairs(members.keys(family, find)) do
+    local namespace, bounds = namespaces[name], {}
+    local start = scopes.encode(namespace.id)
+    for i, key in ipairs(keys) do bounds[i] = key == '\1' and scopes.encode(namespace.id + 1) or start .. key:sub(2) end
+    local is_part = keys[1] ~= '\0' or keys[2] ~= '\1'
+    table.insert(namespace.hashed and is_part and hashed or list, { name = name, namespace = namespace, bounds = bounds })
+  end
+  if hashed[1] then
+    return list, ('a scope must be all of a namespace that spreads its keys over buckets: leave %s out with `except`')
+      :format(members.show(hashed))
+  end
+  for _, item in ipairs(family.items) do
+    local name = item.namespace
+    local must_exist = not is_valid_pattern(name) and item.excludes == family.is_cluster
+    if must_exist and not find(name, false)[1] then
+      return list, ('there is no namespace "%s": create it, or correct the scope'):format(name)
+    end
+  end
+  return list
+end
+
+--- The same as ranges.resolver(), but also for scopes with patterns. A family without members has no range and no reason.
+---@param namespaces table<string, kv.Namespace>
+---@return fun(scope: kv.Scope): kv.FamilyRange[], string?
+function members.resolver(namespaces)
+  local ranges_of, find = ranges.resolver(namespaces), nil
+  return function(scope)
+    local family = scope.family
+    if not family then return ranges_of(scope) end
+    find = find or finder_of(namespaces)
+    local list, why = list_members(family, namespaces, find)
+    if family.is_cluster then
+      local range = ranges.of_bounds(ranges.minus({ '', ranges.END }, bounds_of(list))) --[[@as kv.FamilyRange]]
+      range.namespace = namespaces.default
+      return { range }, why
+    end
+    local range = list[1] and range_of(list)
+    if range and not family.has_members then range.members = nil end
+    return { range }, why
+  end
+end
+
+-- The fields of a rule that apply to each member by itself. All others apply to a region, or to the family as a whole.
+local FOR_EACH = { 'together', 'scatter', 'max_leaders', 'max_replicas', 'split_at', 'split_key' }
+
+--- Divides the rule of a family into two: for the family as a whole, and for each member. Returns nothing if there is no
+--- field for each member.
+---@param rule kv.CheckedRule
+---@return kv.CheckedRule? whole
+---@return kv.CheckedRule? each
+function members.divide(rule)
+  local whole, each = copy_of(rule), copy_of(rule)
+  whole.written, whole.given, each.given, each.apart = rule.given, copy_of(rule.given), {}, nil
+  for _, field in ipairs(FOR_EACH) do
+    if rule.given[field] then whole.given[field], each.given[field] = nil, rule.given[field] end
+  end
+  if next(each.given) then return whole, each end
+end
+
+return members

@@ -1,0 +1,123 @@
+-- flotilla: lib/rules/rows.lua
+-- Gives the answers of a rule their ranges in the table of hard rules. Most rules have one row, and so has a whole family
+-- of namespaces. But a row either holds or cannot hold, and a restore waits only for those that can. So what is wrong
+-- with some members gets a row of its own, and the others are treated as if a rule had named each of them:
+--
+--   namespaces   [ tenant-a )[ tenant-b )[ tenant-c )
+--   tenants      [ ........ )            [ ........ )
+--   tenants                  [ ........ )               problem: for tenant-b: 5 voters are needed, but ...
+local members = require 'lib.rules.members'
+local ranges = require 'lib.rules.ranges'
+local scopes = require 'lib.rules.scopes'
+local soft = require 'lib.rules.soft'
+
+--- Reports the rows of a segment that cannot hold for a namespace with so many replicas.
+---@alias kv.SegmentCheck fun(segment: kv.Segment, replicas: integer, report: fun(row: kv.TableRule, field: string, why: string))
+
+---@class kv.Rows those of one table
+---@field checked table<kv.TableRule, kv.CheckedRule>
+---@field add_records fun(range: kv.Range, scope: kv.Scope): kv.Range
+---@field ranges table<kv.TableRule, kv.FamilyRange>
+---@field failing table<kv.TableRule, string>  the names of the members for which a row cannot hold
+local rows = {}
+rows.__index = rows
+
+---@param checked table<kv.TableRule, kv.CheckedRule>  gets the rule of each new row
+---@param add_records fun(range: kv.Range, scope: kv.Scope): kv.Range
+---@return kv.Rows
+function rows.new(checked, add_records)
+  return setmetatable({ checked = checked, add_records = add_records, ranges = {}, failing = {} }, rows)
+end
+
+--- Returns a row with the answers of another one, for this range.
+---@param like kv.TableRule
+---@param range kv.FamilyRange
+---@return kv.TableRule
+function rows:copy(like, range)
+  local rule, row = self.checked[like], {}
+  local keys = self.add_records(range, rule.scope)
+  for name, value in pairs(like) do row[name] = value end
+  row.from, row.to, row.gaps, row.members = keys.from, keys.to, keys.gaps, range.members and #range.members
+  row.divides = rule.given.split_key and soft.has_plain_buckets(range.namespace) or nil
+  self.checked[row], self.ranges[row] = rule, range
+  return row
+end
+
+--- Returns the rows of a rule: at least one. Those without `members` are to show what its scope lacks.
+---@param rule kv.CheckedRule
+---@param answers kv.TableRule  without a range
+---@param covered kv.FamilyRange[]
+---@param is_lacking boolean  the scope names keys that it cannot cover
+---@return kv.TableRule[]
+function rows:of_rule(rule, answers, covered, is_lacking)
+  local own, has_members = {}, rule.scope.family and rule.scope.family.has_members
+  self.checked[answers] = rule
+  if has_members and covered[1] and rule.given.split_key then -- `divides` must be right for each member of a row
+    covered = members.partition(covered[1], function(member) return soft.has_plain_buckets(member.namespace) end)
+  end
+  for i, range in ipairs(covered) do own[i] = self:copy(answers, range) end
+  if not own[1] or has_members and is_lacking then own[#own + 1] = answers end
+  answers.members = has_members and not is_lacking and 0 or nil
+  return own
+end
+
+--- Returns a function that tells whether a row cannot hold for a member.
+---@param segments kv.Segment[]
+---@param check kv.SegmentCheck
+---@return fun(row: kv.TableRule, member: kv.Member): boolean
+local function failure_finder(segments, check)
+  local known = {} -- the rules of a segment -> a number of replicas -> the rows that cannot hold
+  local function failing_in(segment, replicas)
+    local alike = known[segment.rules] or {}
+    if not alike[replicas] then
+      known[segment.rules], alike[replicas] = alike, {}
+      check(segment, replicas, function(row) alike[replicas][row] = true end)
+    end
+    return alike[replicas]
+  end
+  return function(row, member)
+    for k = 1, #member.bounds, 2 do
+      for i = scopes.find(segments, member.bounds[k]), #segments do
+        if segments[i].from >= member.bounds[k + 1] then break end
+        if failing_in(segments[i], member.namespace.replicas)[row] then return true end
+      end
+    end
+    return false
+  end
+end
+
+--- Moves the members for which a row cannot hold to a row of their own. Returns the segments of the table after that.
+---@param saved kv.RuleTable
+---@param check kv.SegmentCheck
+---@return kv.Segment[]
+function rows:set_failing_apart(saved, check)
+  local segments, all = ranges.index(saved.rules), {}
+  local fails = failure_finder(segments, check)
+  for _, row in ipairs(saved.rules) do
+    all[#all + 1] = row
+    if self.ranges[row] then
+      local parts, failing = members.partition(self.ranges[row], function(member) return fails(row, member) end)
+      if parts[2] then all[#all], all[#all + 1] = self:copy(row, parts[1]), self:copy(row, parts[2]) end
+      self.failing[all[#all]] = failing[1] and members.show(failing)
+    end
+  end
+  if #all == #saved.rules then return segments end
+  saved.rules = all
+  return ranges.index(all)
+end
+
+--- Sets `warning` of a family without members if its rule, with those for all keys, could not hold for a new one.
+---@param row kv.TableRule
+---@param last kv.Segment  the one after all namespaces
+---@param replicas integer
+---@param check kv.SegmentCheck
+function rows:check_new_member(row, last, replicas, check)
+  local covering = {}
+  for _, other in ipairs(last.rules) do covering[#covering + 1] = other.from == '' and not other.gaps and other or nil end
+  covering[#covering + 1] = row
+  check({ from = last.from, rules = covering }, replicas, function(culprit, field, why)
+    if culprit == row then row.warning = ('%s: it could not hold for a new namespace: %s'):format(self.checked[row].where(field), why) end
+  end)
+end
+
+return rows

@@ -1,0 +1,205 @@
+-- Rules for a family of namespaces: their checks, and their rows in the table. spec/sim/families_spec.lua has whole clusters.
+local files = require 'lib.rules.files'
+local hard = require 'lib.rules.hard'
+local members = require 'lib.rules.members'
+local scopes = require 'lib.rules.scopes'
+local soft = require 'lib.rules.soft'
+
+local function check(rules)
+  local modules = {}
+  for name, rule in pairs(rules) do modules['rules.' .. name] = rule end
+  return files.check(modules, function() return 7 end)
+end
+
+local function refusal(rules) return select(2, pcall(check, rules)) end
+
+-- The names get the ids from 2 on. A table in the list has the name and other fields.
+local function namespaces_of(list)
+  local all = { default = { id = 1, replicas = 3 } }
+  for i, given in ipairs(list) do
+    given = type(given) == 'table' and given or { given }
+    all[given[1]] = { id = i + 1, replicas = given.replicas or 3, hashed = given.mode ~= nil, mode = given.mode or 'strong', slots = 1 }
+  end
+  return all
+end
+
+local STORES = {} -- 1 to 3 are in Europe
+for id = 1, 6 do
+  STORES[id] = { id = u64(id), usable = true, shown = { id = id, labels = { area = id <= 3 and 'eu' or 'us' }, flags = {} } }
+end
+
+local function in_eu(store) return store.labels.area == 'eu' end
+local function in_us(store) return store.labels.area == 'us' end
+
+-- Returns the table, and a function that gives the rows that cover a key, the narrowest last.
+local function tabulate(rules, list)
+  local namespaces = namespaces_of(list)
+  local saved = hard.tabulate(check(rules), u64(2), STORES, namespaces)
+  local segments = hard.read(saved).segments
+  return saved, function(name, key) return segments[scopes.find(segments, scopes.encode(namespaces[name].id, key))].rules end
+end
+
+local function covered(rule, list, key)
+  local _, rows_at = tabulate({ a = rule }, list)
+  local names = {}
+  for _, name in ipairs(list) do names[#names + 1] = rows_at(name, key)[1] and name or nil end
+  return names
+end
+
+local function scope(namespace, prefix) return { namespace = namespace, prefix = prefix } end
+
+describe('the scope of a family', function()
+  local ALL = { 'tenant-a', 'tenant-b', 'shop', 'tenant-eu-c' }
+
+  it('has the namespaces that match, without those of `except`', function()
+    assert.same({ 'tenant-a', 'tenant-b', 'tenant-eu-c' }, covered({ scope = scope 'tenant-*' }, ALL))
+    assert.same({ 'tenant-a' }, covered({ scope = scope 'tenant-*', except = { scope 'tenant-b', scope '*-eu-*' } }, ALL))
+    assert.same({ 'tenant-a', 'tenant-b', 'shop' }, covered({ scope = { scope 'tenant-?', scope 'shop' } }, ALL))
+    assert.same({ 'shop' }, covered({ except = scope 'tenant-*' }, ALL))
+    assert.same({ 'shop' }, covered({ scope = { scope 'shop', scope 'tenant-a' }, except = scope 't*' }, ALL))
+  end)
+
+  it('has the same keys of each member', function()
+    local rule = { scope = scope('tenant-?', 'eu/'), except = scope('tenant-b', 'eu/ch/') }
+    assert.same({ 'tenant-a', 'tenant-b' }, covered(rule, ALL, 'eu/de/1'))
+    assert.same({ 'tenant-a' }, covered(rule, ALL, 'eu/ch/1'))
+    assert.same({}, covered(rule, ALL, 'eu0'))
+  end)
+
+  it('has a namespace that a restore will rename to a member', function()
+    local a, b, shop = 'restoring-tenant-a-0123abcd', 'restoring-tenant-b-0123abcd', 'restoring-shop-0123abcd'
+    assert.same({ a }, covered({ scope = scope 'tenant-?', except = scope 'tenant-b' }, { a, b, shop }))
+    local long = ('restoring-%s-0123abcd'):format(('t'):rep(45)) -- the end of its name is not known
+    assert.same({ long }, covered({ scope = scope 't*-eu', except = scope '*-test-eu' }, { long }))
+    assert.same({}, covered({ scope = scope '*-eu', except = scope 'tt*' }, { long }))
+  end)
+
+  it('has the records of its keys', function()
+    local _, rows_at = tabulate({ a = { scope = scope 'tenant-*' } }, { 'tenant-a', 'shop', 'http-idempotency-records' })
+    assert.equal(1, #rows_at('http-idempotency-records', scopes.encode(2, 'key')))
+    assert.equal(0, #rows_at('http-idempotency-records', scopes.encode(3, 'key')))
+  end)
+
+  it('needs cluster version 7', function() assert.equal(7, check { a = { except = scope 't*' } }[1].version) end)
+
+  it('is a missing namespace, with a warning, if its pattern has another syntax', function()
+    local rules = { a = { scope = scope 'tenant-.*' } }
+    assert.is_nil(check(rules)[1].version)
+    assert.matches('there is no namespace "tenant-.*"', tabulate(rules, ALL).rules[1].problem, 1, true)
+    assert.matches('rules/a.lua:7: no namespace has "." in its name', members.odd_name(check(rules)[1]), 1, true)
+    assert.matches('no namespace has "%"', members.odd_name(check { a = { except = { scope 'a', scope 't%d+' } } }[1]), 1, true)
+    assert.is_nil(members.odd_name(check { a = { scope = scope 'tenant-*' } }[1]))
+  end)
+end)
+
+describe('of several counts for a member', function()
+  local function voters(n, of, except) return { voters = n, scope = of, except = except } end
+
+  it('that of a name wins over a pattern, and that of a narrower pattern over a wider one', function()
+    local _, rows_at = tabulate({ a = voters(1, { scope 'tenant-eu-b', scope 'tenant-eu-c' }), b = voters(2, scope 'tenant-eu-*'),
+      c = voters(3, scope 'tenant-*'), d = voters(4, scope '*'), e = voters(5), f = voters(6, scope('tenant-a', 'x')) },
+      { 'tenant-eu-b', 'tenant-eu-c', 'tenant-eu-d', 'tenant-a', 'shop', 'http-idempotency' })
+    for name, count in pairs { ['tenant-eu-b'] = 1, ['tenant-eu-d'] = 2, ['tenant-a'] = 3, shop = 4, ['http-idempotency'] = 5 } do
+      assert.equal(count, rows_at(name)[#rows_at(name)].voters)
+    end
+    assert.equal(6, rows_at('tenant-a', 'x')[#rows_at('tenant-a', 'x')].voters)
+  end)
+
+  it('none wins if neither scope is narrower, whichever namespaces exist', function()
+    assert.matches('neither is narrower. Both cover tenant-*-eu: leave that out of one with `except`',
+      refusal { a = voters(3, scope 'tenant-*'), b = voters(5, scope '*-eu') }, 1, true)
+    assert.matches('Both cover tenant-a:', refusal { a = voters(3, scope('tenant-*', 'logs/')), b = voters(5, scope 'tenant-a') }, 1, true)
+    assert.matches('contradicts', refusal { a = voters(3, scope 'tenant-*'), b = voters(5, scope 'tenant-*') })
+    assert.equal(2, #check { a = voters(3, scope 'tenant-*', scope 'tenant-*-eu'), b = voters(5, scope '*-eu', scope 'tenant-*') })
+    assert.equal(2, #check { a = voters(3, scope 'tenant-*', scope '*-eu'), b = voters(5, scope '*-eu') })
+    assert.equal(2, #check { a = voters(3, scope 'tenant-*'), b = voters(5, scope 'team-*') })
+  end)
+end)
+
+describe('a family is refused', function()
+  it('if `except` leaves nothing', function()
+    assert.matches('except leaves none', refusal { a = { scope = scope 'tenant-a*', except = scope 'tenant-*' } })
+  end)
+
+  it('if it is to stay apart from one of its members', function()
+    assert.matches('their scopes overlap', refusal { a = { scope = scope 't*', apart_from = 'b' }, b = { scope = scope 'tb' } })
+  end)
+
+  it('if the table could not hold all its future members', function()
+    local prefixes = {}
+    for i = 1, 9 do prefixes[i] = i .. '/' end
+    assert.matches('could not hold 1,000 namespaces like t*: the rules with patterns that cover one may have 8 ranges',
+      refusal { a = { scope = { namespace = 't*', prefixes = prefixes } } }, 1, true)
+    assert.equal(1, #check { a = { scope = { scope 't*', { namespace = 'shop', prefixes = prefixes } } } })
+    assert.equal(1, #check { a = { scope = { namespace = 't*', prefixes = { unpack(prefixes, 1, 8) } } } })
+    assert.matches('could not hold', refusal { a = { scope = scope('t*', ('k'):rep(200)) } })
+  end)
+end)
+
+describe('the table', function()
+  it('has one small row for a thousand members', function()
+    local names = {}
+    for i = 1, 1000 do names[i] = (i % 2 == 0 and 'tenant-' or 'other-') .. i end
+    local rows = tabulate({ a = { scope = scope 'tenant-*', may_hold = in_eu }, b = { scope = scope '*' } }, names).rules
+    assert.same({ 2, 1001, 500 }, { #rows, rows[1].members, rows[2].members })
+    assert.is_true(#rows[2].gaps < 4100)
+  end)
+
+  it('has no problem with a family without members, but warns if a new one could not be placed', function()
+    local row = tabulate({ a = { scope = scope 'tenant-*', may_hold = in_eu } }, {}).rules[1]
+    assert.same({ 0 }, { row.members, row.problem, row.warning })
+    row = tabulate({ a = { scope = scope 'tenant-*', may_hold = in_eu }, b = { voters = 5 } }, {}).rules[2]
+    assert.matches('rules/a.lua:7: it could not hold for a new namespace: 5 voters are needed', row.warning)
+  end)
+
+  it('names the members for which a rule cannot hold, in a row of their own', function()
+    local _, rows_at = tabulate({ a = { scope = scope 'tenant-*', may_hold = in_eu }, b = { scope = scope 'tenant-d', may_hold = in_us } },
+      { 'tenant-a', { 'tenant-b', replicas = 5 }, 'tenant-c', 'tenant-d' })
+    assert.same({ 2 }, { rows_at('tenant-a')[1].members, rows_at('tenant-c')[1].problem })
+    assert.matches('rules/a.lua:7: for tenant-b, tenant-d: 5 voters are needed', rows_at('tenant-b')[1].problem, 1, true)
+    assert.equal(rows_at('tenant-b')[1].voter, rows_at('tenant-a')[1].voter)
+  end)
+
+  it('names a member of whose buckets the scope cannot be a part, and covers the others', function()
+    local rows = tabulate({ a = { scope = scope('tenant-*', 'eu/') } }, { 'tenant-a', { 'tenant-h', mode = 'hash:4' } }).rules
+    assert.same({ 1 }, { rows[1].members, rows[1].problem })
+    assert.matches('over buckets: leave tenant-h out with `except`', rows[2].problem, 1, true)
+  end)
+
+  it('lets split_key divide only the buckets of hash namespaces', function()
+    local _, rows_at = tabulate({ a = { scope = scope 't*', split_key = print } },
+      { { 'ta', mode = 'assertion:4' }, { 'th', mode = 'hash:4' } })
+    assert.same({ nil, true }, { rows_at('ta')[1].divides, rows_at('th')[1].divides })
+  end)
+
+  it('reserves stores for all members together', function()
+    local _, rows_at = tabulate({ a = { scope = scope 't*', may_hold = in_eu, exclusive = true } }, { 'ta', 'shop', 'tb' })
+    for name, row in pairs { ta = 'a', shop = 'a (exclusive)', tb = 'a' } do
+      assert.same({ 1, row }, { #rows_at(name), rows_at(name)[1].name })
+    end
+  end)
+
+  it('tells apart two families that have the same members today', function()
+    local function hash(rule) return tabulate({ a = rule }, { 'tenant-a' }).rules[1].family end
+    assert.equal(hash { scope = scope 'tenant-*' }, hash { scope = scope 'tenant-*' })
+    assert.not_equal(hash { scope = scope 'tenant-*' }, hash { scope = scope 'tenant-?' })
+    assert.not_equal(hash { scope = { scope 'tenant-*', scope '*-x' } }, hash { scope = scope 'tenant-*', except = scope '*-x' })
+  end)
+end)
+
+describe('the soft rule of a family', function()
+  local function place(rule, list) return soft.place(check { a = rule, z = { scope = scope 'default' } }, namespaces_of(list)) end
+
+  it('counts the regions of each member by itself, and the moves of all together', function()
+    local placed = place({ scope = scope 't*', together = true, max_leaders = 2, moves = print, apart_from = 'z' }, { 'ta', 'tb' })
+    local a, b = placed:prefs_at(scopes.encode(2)).related, placed:prefs_at(scopes.encode(3)).related
+    assert.same({ 'a (ta)', 'a (tb)', 'a (tb)' }, { a.together.name, b.together.name, b.max_leaders.name })
+    assert.same({ 1, 1, 1 }, { #a.moves, #a.apart, #placed:prefs_at(scopes.encode(1)).related.apart })
+    assert.equal(a.moves[1], b.moves[1])
+  end)
+
+  it('splits each member at the same keys, but no hash namespace', function()
+    local placed = place({ scope = scope 't*', split_at = function() return { 'm' } end }, { 'ta', { 'th', mode = 'hash:4' } })
+    assert.same({ [scopes.encode(2)] = 'a (ta)', [scopes.encode(2, 'm')] = 'a (ta)', [scopes.encode(3)] = 'a (th)' }, placed:boundaries(0))
+  end)
+end)
