@@ -630,6 +630,15 @@ err_t pd_rules_let_leave(const struct pd_rules *t, const struct pd_region_view *
                    s->minimum->minimums.data[group - 1]);
 }
 
+/* Returns true if the rule allows the store of this column neither a voter nor a learner. */
+static bool forbids_replicas(const struct pd_rule *rule, size_t column)
+{
+    const struct value *reasons = value_get(rule->fields, "reasons");
+    struct bytes voter = rule->answers[PD_AS_VOTER], learner = rule->answers[PD_AS_LEARNER];
+    return column < voter.len && is_violation(reasons, voter.data[column]) &&
+           column < learner.len && is_violation(reasons, learner.data[column]);
+}
+
 bool pd_rules_are_kept(const struct pd_rules *t, const struct pd_rule *rule,
                        const struct pd_region_view *r)
 {
@@ -640,8 +649,11 @@ bool pd_rules_are_kept(const struct pd_rules *t, const struct pd_rule *rule,
         !r->straddles && (s == NULL || s->minimum != rule || missed_minimums(t, s, r, 0, 0) == 0);
     for (size_t i = 0; kept && i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
-        if (p->learner && (p->store == r->from || p->store == r->to))
-            continue; /* a step of a move */
+        if (p->learner && (p->store == r->from || p->store == r->to)) {
+            /* a step of a move; but it receives all writes until it is removed */
+            kept = !forbids_replicas(rule, column_of(t, p->store));
+            continue;
+        }
         *(p->learner ? &learners : &voters) += 1;
         if (column_of(t, p->store) == ABSENT)
             continue; /* what it has is no violation */

@@ -98,6 +98,27 @@ TEST(pd_rules_judge_isolation_by_the_end_of_a_move)
     pd_rules_free(t);
 }
 
+TEST(pd_rules_are_not_kept_while_a_forbidden_store_has_the_learner_that_leaves)
+{
+    static const struct pd_peer_view peers[] = {
+        { .store = 1 }, { .store = 2 }, { .store = 3 }, { .store = 4, .learner = true }
+    };
+    struct pd_rules *t;
+    CHECK_EQ(read_table("{\"from\":\"\",\"reasons\":[\"\"],"
+                        "\"voter\":\"\\u0000\\u0000\\u0000\\u0001\","
+                        "\"learner\":\"\\u0000\\u0000\\u0000\\u0001\"},"
+                        "{\"from\":\"\",\"reasons\":[\"\"],"
+                        "\"learner\":\"\\u0000\\u0000\\u0000\\u0001\"}",
+                        &t),
+             ERR_OK);
+    struct pd_region_view r = {
+        .end_unbounded = true, .peers = peers, .peer_count = 4, .replicas = 3, .from = 4, .to = 3
+    };
+    pd_rules_of_region(t, &r);
+    CHECK(!pd_rules_are_kept(t, &t->items[0], &r) && pd_rules_are_kept(t, &t->items[1], &r));
+    pd_rules_free(t);
+}
+
 TEST(pd_rules_limit_the_voters_of_a_value)
 {
     struct pd_rules *t;

@@ -582,6 +582,9 @@ bool model_is_kept(const struct model_table *t, const struct model_rule *rule,
 {
     unsigned voters = 0, learners = 0;
     for (const struct pd_peer_view *p = r->peers; p < r->peers + r->peer_count; p++) {
+        if (answer_of(t, rule, PD_AS_VOTER, p->store) != 0 &&
+            answer_of(t, rule, PD_AS_LEARNER, p->store) != 0)
+            return false;
         if (p->learner && (p->store == r->from || p->store == r->to))
             continue;
         if (is_misplaced(t, rule, r, p) || is_misled(t, rule, r, p))
