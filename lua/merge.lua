@@ -16,6 +16,7 @@
 
 local placement = require 'placement'
 local relations = require 'lib.rules.relations'
+local scopes = require 'lib.rules.scopes'
 
 local merge = {
   api = 1,
@@ -97,6 +98,25 @@ local function next_move(region, other, stores)
   return best, why
 end
 
+--- Returns true if all namespaces of two neighbours were dropped. Else each tenant that a rule has split off would leave
+--- an empty region forever.
+---@param left kv.Region
+---@param right kv.Region
+---@param stores kv.Stores
+---@return boolean
+local function are_dropped(left, right, stores)
+  if not stores.namespace_starts then
+    local starts = {}
+    for _, namespace in pairs(stores.rules.view.namespaces or {}) do starts[#starts + 1] = { from = scopes.encode(namespace.id) } end
+    table.sort(starts, function(a, b) return a.from < b.from end)
+    stores.namespace_starts = starts
+  end
+  local starts, first = stores.namespace_starts, left.start_key:sub(1, NAMESPACE_BYTES)
+  local at = scopes.find(starts, first)
+  return starts[1] ~= nil and starts[at].from < first and right.end_key ~= keys.INF
+    and (not starts[at + 1] or right.end_key <= starts[at + 1].from)
+end
+
 --- Proposes the next step towards the merge of two neighbours, if they are small enough.
 ---@param left kv.Region
 ---@param right kv.Region       begins where the left one ends
@@ -109,8 +129,8 @@ function merge.decide(left, right, stores, params, limits)
   local bytes, ops = left.bytes + right.bytes, 0
   for _, region in ipairs { left, right } do ops = ops + region.reads_per_s + region.writes_per_s end
   if bytes > params.bytes * limits.max_bytes or ops > params.ops * limits.max_ops then return nil end
-  -- A start key that is only a namespace number is the start of that namespace. Regions are not merged across it.
-  if #right.start_key <= NAMESPACE_BYTES then return nil, 'a namespace ends with it' end
+  -- A start key that is only a namespace number is the start of that namespace. Regions with keys are not merged across it.
+  if #right.start_key <= NAMESPACE_BYTES and not are_dropped(left, right, stores) then return nil, 'a namespace ends with it' end
   local obstacle = why_not(left, stores, params) or why_not(right, stores, params)
   if obstacle then return nil, ('with region %s it would be small, but %s'):format(tostring(right.id), obstacle) end
   obstacle = stores.rules:why_apart(left, right)

@@ -61,6 +61,19 @@ describe('merge.decide', function()
     assert.equal('a namespace ends with it', (select(2, merge.decide(left, right, stores, params, limits))))
   end)
 
+  it('merges across the start of a namespace if all namespaces of both regions were dropped', function()
+    local function merges(end_key, ...)
+      local left, right, stores = pair()
+      left.start_key, right.start_key, right.end_key = '\0\0\0\3k', '\0\0\0\4', end_key
+      stores.rules.view = { namespaces = { default = { id = 1 }, ... } }
+      return merge.decide(left, right, stores, params, limits) ~= nil
+    end
+    assert.is_true(merges('\0\0\0\6', { id = 2 }, { id = 6 }))
+    assert.is_true(merges '\0\0\0\6')
+    for id = 3, 6 do assert.is_false(merges('\0\0\0\6k', { id = id })) end
+    assert.is_false(merges(keys.INF))
+  end)
+
   it('first moves the smaller region to the stores and the leader of the other', function()
     local function smaller(_, b) b.bytes = 10 end
     assert.equal('move 3: 4 -> 1', decide(smaller, { { 1, 2, 3 }, { 4, 2, 3 } }))
