@@ -28,7 +28,8 @@ describe('a pattern', function()
 
   it('is refused if no name can match it', function()
     assert.is_nil(families.why_invalid 'tenant_?-*')
-    assert.is_nil(families.why_invalid 'Not a pattern')
+    assert.is_nil(families.why_invalid 'tenant-a')
+    assert.matches('a glob, not a Lua pattern', families.why_invalid '^tenant%-%d+')
     for pattern, odd in pairs { ['tenant-.*'] = '"."', ['Tenant-*'] = '"T"', ['t[0-9]*'] = '"["', ['a *'] = 'a space' } do
       assert.matches('no namespace has ' .. odd, families.why_invalid(pattern), 1, true)
     end

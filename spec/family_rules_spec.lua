@@ -2,6 +2,7 @@
 local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
 local members = require 'lib.rules.members'
+local retained = require 'lib.rules.retained'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 
@@ -82,12 +83,12 @@ describe('the scope of a family', function()
 
   it('needs cluster version 7', function() assert.equal(7, check { a = { except = scope 't*' } }[1].version) end)
 
-  it('is a missing namespace, with a warning, if its pattern has another syntax', function()
+  it('cannot hold, and says why, if its pattern has another syntax', function()
     local rules = { a = { scope = scope 'tenant-.*' } }
     assert.is_nil(check(rules)[1].version)
-    assert.matches('there is no namespace "tenant-.*"', tabulate(rules, ALL).rules[1].problem, 1, true)
-    assert.matches('rules/a.lua:7: no namespace has "." in its name', members.odd_name(check(rules)[1]), 1, true)
-    assert.matches('no namespace has "%"', members.odd_name(check { a = { except = { scope 'a', scope 't%d+' } } }[1]), 1, true)
+    assert.matches('rules/a.lua:7: no namespace has "." in its name: a pattern is a glob', tabulate(rules, ALL).rules[1].problem, 1, true)
+    local why, field = members.odd_name(check { a = { except = { scope 'a', scope 't%d+' } } }[1])
+    assert.same({ 'no namespace has "%"', 'except' }, { why:sub(1, 20), field })
     assert.is_nil(members.odd_name(check { a = { scope = scope 'tenant-*' } }[1]))
   end)
 end)
@@ -150,6 +151,9 @@ describe('the table', function()
     assert.same({ 0 }, { row.members, row.problem, row.warning })
     row = tabulate({ a = { scope = scope 'tenant-*', may_hold = in_eu }, b = { voters = 5 } }, {}).rules[2]
     assert.matches('rules/a.lua:7: it could not hold for a new namespace: 5 voters are needed', row.warning)
+    local reserving = { scope = scope 't*', may_hold = in_eu, exclusive = true }
+    row = tabulate({ a = reserving, b = { except = scope 't*', may_hold = in_us } }, {}).rules[2]
+    assert.same({ 'a' }, { row.name, row.warning })
   end)
 
   it('names the members for which a rule cannot hold, in a row of their own', function()
@@ -166,10 +170,9 @@ describe('the table', function()
     assert.matches('over buckets: leave tenant-h out with `except`', rows[2].problem, 1, true)
   end)
 
-  it('lets split_key divide only the buckets of hash namespaces', function()
-    local _, rows_at = tabulate({ a = { scope = scope 't*', split_key = print } },
-      { { 'ta', mode = 'assertion:4' }, { 'th', mode = 'hash:4' } })
-    assert.same({ nil, true }, { rows_at('ta')[1].divides, rows_at('th')[1].divides })
+  it('lets split_key divide the buckets of any member', function()
+    local _, rows_at = tabulate({ a = { scope = scope 't*', split_key = print } }, { 'ta', { 'th', mode = 'hash:4' } })
+    assert.is_true(rows_at('th')[1].divides)
   end)
 
   it('reserves stores for all members together', function()
@@ -178,12 +181,39 @@ describe('the table', function()
       assert.same({ 1, row }, { #rows_at(name), rows_at(name)[1].name })
     end
   end)
+end)
 
-  it('tells apart two families that have the same members today', function()
-    local function hash(rule) return tabulate({ a = rule }, { 'tenant-a' }).rules[1].family end
-    assert.equal(hash { scope = scope 'tenant-*' }, hash { scope = scope 'tenant-*' })
-    assert.not_equal(hash { scope = scope 'tenant-*' }, hash { scope = scope 'tenant-?' })
-    assert.not_equal(hash { scope = { scope 'tenant-*', scope '*-x' } }, hash { scope = scope 'tenant-*', except = scope '*-x' })
+describe('a retained table', function()
+  local RULES = {
+    eu = { scope = scope 'tenant-*', except = { scope 'tenant-7', scope('*-1?', 'logs/') }, may_hold = in_eu, exclusive = true },
+    rest = { except = { scope 'tenant-*', scope('team-?', 'x') }, may_lead = in_us },
+    logs = { scope = { scope('t*', 'logs/'), scope 'default' }, voters = 1 },
+  }
+
+  it('covers new namespaces exactly as a table that is made from its rules', function()
+    for seed = 1, 20 do
+      math.randomseed(seed)
+      local names = { seed % 2 == 0 and 'http-idempotency-records' or nil }
+      local saved = tabulate(RULES, names)
+      while #names < 20 do
+        for _ = 1, math.random(3) do
+          names[#names + 1] = (({ 'tenant-%d', 'team-%d', 'shop-%d', 'restoring-tenant-%d-0123abcd' })[math.random(4)]):format(#names)
+        end
+        saved = assert(retained.extend(hard.read(saved), namespaces_of(names)))
+        assert.same(tabulate(RULES, names), saved, 'seed ' .. seed)
+      end
+      assert.is_nil(retained.extend(hard.read(saved), namespaces_of(names)))
+    end
+  end)
+
+  it('keeps the shortages of its old segments', function()
+    local saved = tabulate({ a = { scope = scope 't*', may_hold = in_eu }, b = { scope = scope 'tb', voters = 5 } }, { 'ta', 'tb', 'shop' })
+    assert.equal('\255\255\3\255', saved.places)
+    assert.equal('\255\255\3\255\255\255', retained.extend(hard.read(saved), namespaces_of { 'ta', 'tb', 'shop', 'tc' }).places)
+  end)
+
+  it('stays as it is without a family', function()
+    assert.is_nil(retained.extend(hard.read((tabulate({ a = { may_hold = in_eu } }, {}))), namespaces_of { 'shop' }))
   end)
 end)
 
@@ -201,5 +231,12 @@ describe('the soft rule of a family', function()
   it('splits each member at the same keys, but no hash namespace', function()
     local placed = place({ scope = scope 't*', split_at = function() return { 'm' } end }, { 'ta', { 'th', mode = 'hash:4' } })
     assert.same({ [scopes.encode(2)] = 'a (ta)', [scopes.encode(2, 'm')] = 'a (ta)', [scopes.encode(3)] = 'a (th)' }, placed:boundaries(0))
+  end)
+
+  it('may split all members together at 20,000 keys', function()
+    local names, list = {}, {}
+    for i = 1, 1000 do names[i], list[i] = i <= 21 and 't' .. i or nil, tostring(i) end
+    local placed = place({ scope = scope 't*', split_at = function() return list end }, names)
+    assert.error_matches(function() placed:boundaries(0) end, '^split_at returns 1000 keys for each of 21 namespaces')
   end)
 end)

@@ -7,7 +7,7 @@
 -- No name has either character, so a text without them is a plain name. Every function also takes one of those.
 local families = {}
 
-local PATTERN_BYTES_MAX = 64
+local NAME_BYTES_MAX = 64
 local RESTORING = '^restoring%-(.+)%-' .. ('%x'):rep(8) .. '$'
 local OWN = { ['http-idempotency'] = true, ['http-idempotency-records'] = true } -- Flotilla's own are in no family
 
@@ -15,16 +15,16 @@ local OWN = { ['http-idempotency'] = true, ['http-idempotency-records'] = true }
 ---@return boolean
 function families.is_pattern(text) return text:find '[*?]' ~= nil end
 
---- Returns what is wrong with a pattern, and what to write instead; nil for a valid pattern, and for any plain name.
+--- Returns why no namespace can have a name or match a pattern, and what to write instead; nil if one can.
 ---@param text string
 ---@return string?
 function families.why_invalid(text)
-  if not families.is_pattern(text) then return nil end
-  if #text > PATTERN_BYTES_MAX then return ('a pattern has at most %d characters'):format(PATTERN_BYTES_MAX) end
+  if #text > NAME_BYTES_MAX then return ('a name or pattern has at most %d characters'):format(NAME_BYTES_MAX) end
   local odd = text:match '[^a-z0-9_*?-]'
   if not odd then return nil end
-  return ("no namespace has %s in its name: use a-z, 0-9, _ and -, with * for any characters and ? for one, as in 'tenant-*'")
-    :format(odd:find '[!-~]' and '"' .. odd .. '"' or 'a space or a special character')
+  local advice = text:find '[%%^$.+%[]' and 'a pattern is a glob, not a Lua pattern: write' or 'use a-z, 0-9, _ and -, with'
+  return ("no namespace has %s in its name: %s * for any characters and ? for one, as in 'tenant-*'")
+    :format(odd:find '[!-~]' and '"' .. odd .. '"' or 'a space or a special character', advice)
 end
 
 --- Returns a function that tells whether a name fits the pattern. Given another pattern, it tells whether all names of

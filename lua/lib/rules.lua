@@ -16,6 +16,7 @@ local mistakes = require 'lib.rules.mistakes'
 local ranges = require 'lib.rules.ranges'
 local redis_splits = require 'lib.redis_splits'
 local relations = require 'lib.rules.relations'
+local retained = require 'lib.rules.retained'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
 local totals_of = require 'lib.rules.totals'
@@ -26,6 +27,7 @@ local rules = { version = 6 } -- as in lib/rules/hard.lua
 local MERGED_KEYS = 0.25 -- of `max_keys`, which a merged region may have
 
 local checked = {} ---@type kv.CheckedRule[]
+local to_replace ---@type kv.U64?  the digest of the table that the last plan tried to replace
 
 -- What was computed for earlier plans. Each entry is valid as long as its `input` stays the same.
 ---@type table<string, { input: any, result: any }>
@@ -85,11 +87,15 @@ local function describe(namespaces)
   return table.concat(parts, ' ')
 end
 
+---@param view kv.View
+---@return kv.HardRules?  those in force
+local function read_hard(view) return view.rules_id and cached('hard', view.rules_id, function() return hard.read(view.rules) end) end
+
 --- Returns the table of this node's hard rules: the same Lua table as before, unless a store or a namespace has changed.
 ---@param view kv.View
----@param digest kv.U64  the digest of the rules' files and parameters
----@return kv.RuleTable|false|nil  nil: there are no rules; false: a hook fails, and the table in force must stay
-function rules.table(view, digest)
+---@param digest kv.U64
+---@return kv.RuleTable|false|nil
+local function own_table(view, digest)
   if not checked[1] then return nil end
   local namespaces, stores = view.namespaces, {}
   local parts = { tostring(digest), describe(namespaces) }
@@ -114,6 +120,19 @@ function rules.table(view, digest)
   end)
 end
 
+--- Returns the table that the PD leader is to put in force. That is this node's own. But if the PD leader has just refused
+--- it, as after an automatic rollback, the table that it retains must first get the new members of its families.
+---@param view kv.View
+---@param digest kv.U64  the digest of the rules' files and parameters
+---@return kv.RuleTable|false|nil  nil: there are no rules; false: a hook fails, and the table in force must stay
+function rules.table(view, digest)
+  local own, in_force = own_table(view, digest), read_hard(view)
+  local other = in_force and in_force.saved.digest ~= digest and in_force.saved.digest or nil
+  local extended = in_force and other and other == to_replace and retained.extend(in_force, view.namespaces)
+  to_replace = not extended and other or nil
+  return extended or own
+end
+
 rules.failures = hooks.finish
 
 --- Returns for each soft rule that is not met a text that says in what; nil if all are met.
@@ -134,7 +153,8 @@ function rules.try(view)
   for _, rule in ipairs(checked) do
     namespaces[rule.scope.namespace or 'default'] = namespaces.default
     has_learners = has_learners or rule.given.learners ~= nil
-    warning = warning or members.odd_name(rule)
+    local why, field = members.odd_name(rule)
+    warning = warning or why and ('%s: %s'):format(rule.where(field or ''), why)
   end
   local placed, region, of_view = soft.place(checked, namespaces), assert(view:region(u64(2))), rules.of(view)
   local reads_cpu = false
@@ -198,7 +218,7 @@ local NO_RULES = { terms = { voter = {}, learner = {}, leader = {}, isolating = 
 ---@return kv.Rules
 function rules.of(view)
   local self = setmetatable({ view = view, regions = {}, shown = {}, counts = {}, related = {}, moves = {} }, of_plan)
-  if view.rules_id then self.hard = cached('hard', view.rules_id, function() return hard.read(view.rules) end) end
+  self.hard = read_hard(view)
   if checked[1] then
     local namespaces = view.namespaces
     self.soft = cached('soft', describe(namespaces), function() return soft.place(checked, namespaces) end)

@@ -3,6 +3,8 @@ local sim = require 'flotilla.sim'
 
 local us, eu = { labels = { area = 'us' } }, { labels = { area = 'eu' } }
 local IN_EU = "may_hold = function(store) return store.labels.area == 'eu' end"
+local IN_US = IN_EU:gsub('eu', 'us')
+local BROKEN = "return { before = 'repairs', run = function(round) assert(round.view.store_count < 6, 'oops') end }"
 local ALWAYS = "return { doc = 'all', lasting_ms = '20s', harm = function() return 'it is new' end }"
 
 local c
@@ -63,7 +65,7 @@ describe('a hard rule for a family', function()
   it('covers a new namespace under a new PD leader while plans fail, as a rule that names it does', function()
     open { tenants = rule('tenant-*', IN_EU), named = rule('named', IN_EU) }
     c:run(6)
-    c:script('passes/broken.lua', "return { before = 'repairs', run = function(round) assert(round.view.store_count < 6, 'oops') end }")
+    c:script('passes/broken.lua', BROKEN)
     c:run(6)
     assert.matches('oops', c:decisions()[#c:decisions()].error)
     c:kill(c:regions()[1].leader)
@@ -77,7 +79,6 @@ describe('a hard rule for a family', function()
       assert.is_truthy(c:admin('policy.pending').waits_for)
       assert.matches(('%s .* DOES NOT HOLD'):format(of_rule), tostring(c:why(region)))
     end
-    assert.is_truthy(c:decisions())
   end)
 
   it('names a member for which it cannot hold, and still makes the others wait', function()
@@ -108,9 +109,38 @@ describe('a hard rule for a family', function()
       assert.equal(case.trial .. ' (1 namespace)', rows('tenants').scope)
       assert.equal(case.is_kept, c:ask('policy.rules').held and true)
     end
-    c:namespace 'tenant-b'
-    assert.equal('does not cover the newest namespaces yet', rows('tenants').status)
-    assert.is_truthy(c:admin('policy.pending').waits_for)
+  end)
+
+  local TENANTS = { name = 'rules/tenants.lua', text = rule('tenant-*', IN_EU) }
+  for case, earlier in pairs { ['the same rule'] = { TENANTS }, ['no rules'] = {} } do
+    it('covers new namespaces after an automatic rollback to ' .. case .. ', also under a new PD leader', function()
+      c = sim.cluster { stores = { us, us, us, eu, eu, eu } }
+      c:admin('policy.push', { files = { { name = 'lib/unused.lua', text = 'return {}' }, earlier[1] }, params = {} })
+      c:run(10)
+      c:admin('policy.push', { params = {}, files = { { name = 'passes/broken.lua', text = BROKEN },
+        { name = 'rules/home.lua', text = "return { except = { namespace = 'tenant-*' }, " .. IN_US .. ' }' }, TENANTS } })
+      c:wait(function() return c:ask('policy.rules').rolled_back end, 200)
+      for _, name in ipairs { 'tenant-a', 'shop', 'tenant-b' } do
+        c:namespace(name)
+        c:wait(function() return areas(name) == (name == 'shop' and 'us' or 'eu') end, 60, name .. ' is in its area')
+        local leader = c:regions()[1].leader
+        c:kill(leader)
+        c:run(5)
+        c:restart(leader)
+      end
+      c:run(15)
+      assert.matches('an automatic rollback keeps the hard rules', c:ask('policy.rules').held)
+      assert.same({ 'eu', 'us', 'holds' }, { areas 'tenant-a', areas 'shop', rows('tenants').status })
+    end)
+  end
+
+  it('leaves no regions behind when members come and go', function()
+    c = sim.cluster { stores = 3, params = { merge = { cooldown_ms = 1000 } }, rules = { tenants = rule('tenant-*', 'voters = 3') } }
+    for i = 1, 6 do create('tenant-' .. i) end
+    assert.equal(8, #c:admin 'region.list')
+    for i = 2, 5 do c:admin('namespace.drop', { name = 'tenant-' .. i }) end
+    c:wait(function() return #c:admin 'region.list' == 5 end, 120, 'the dropped ones share a region')
+    c:assert_rules_hold()
   end)
 end)
 

@@ -52,7 +52,7 @@ local PEERS_MAX = 9
 ---@field params? table
 ---@field indexes? string[]  those of its scope, if it has may_hold. A push of an app must not rename them
 ---@field members? integer   of its family, that this row covers; only if `scope` has a pattern
----@field family? number     a hash of a scope with patterns. A rollback compares it, so that it loosens nothing for future members
+---@field family? kv.Family  its scope, if that has patterns. A rollback compares it, so that it loosens nothing for future members
 ---@field divides? true      its split_key says where the buckets of its namespace may be divided
 
 ---@class kv.RuleTable
@@ -172,7 +172,7 @@ end
 ---@return kv.TableRule  without a range
 local function make_row(rule, stores)
   local given, params = rule.given, values_of(rule.given.params)
-  local row = { name = rule.name, scope = rule.scope.text, family = rule.scope.family and rule.scope.family.hash, reasons = {},
+  local row = { name = rule.name, scope = rule.scope.text, family = rule.scope.family, reasons = {},
     indexes = rule.given.may_hold and rule.scope.indexes,
     voters = given.voters, learners = areas.of(given) and 'all' or given.learners, isolate = given.isolate,
     params = given.params and params, max_per = given.max_per }
@@ -496,7 +496,7 @@ function hard.tabulate(rules, digest, stores, namespaces)
     local own = rows:of_rule(rule, rated, covered, why ~= nil)
     for _, row in ipairs(own) do
       saved.rules[#saved.rules + 1] = row
-      if why and not row.members then report(row, rule.scope.namespace and 'scope' or 'except', why) end
+      if why and not row.members then report(row, rule.scope.namespace and 'scope' or 'except', members.odd_name(rule) or why) end
     end
     if rule.given.exclusive then
       local row = exclusive.row(rated, own)

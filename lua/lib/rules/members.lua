@@ -13,14 +13,16 @@ local members = {}
 
 local RESTORING_NAME_BYTES = 45 -- as in lib/rules/scopes.lua
 local NAMES_SHOWN = 3
-local HASH_PRIME = 2 ^ 44 - 17
 
----@class kv.Family a scope with a pattern in `scope` or `except`
----@field items { namespace: string, keys: kv.RuleScope, excludes: boolean }[]  what these two list
----@field patterns string[]
----@field hash number          of the items
----@field has_members boolean  `scope` has a pattern
----@field is_cluster boolean   there is no `scope`
+---@class kv.Family a scope with a pattern in `scope` or `except`. Plain data: the table of hard rules has it too
+---@field items kv.FamilyItem[]  what these two list
+---@field has_members boolean    `scope` has a pattern
+---@field is_cluster boolean     there is no `scope`
+
+---@class kv.FamilyItem: kv.GappedRange  keys of one namespace: "\0eu/" is a key, and "\1" the end of the namespace
+---@field namespace string    a name or a pattern
+---@field is_pattern boolean
+---@field excludes boolean    it is in `except`
 
 ---@class kv.Member
 ---@field name string
@@ -41,49 +43,51 @@ local function copy_of(given)
   return copy
 end
 
---- An invalid pattern counts as a name that no namespace has, as it did before there were patterns.
----@param text string
----@return boolean
-local function is_valid_pattern(text) return families.is_pattern(text) and not families.why_invalid(text) end
+members.copy_of = copy_of
 
---- Returns a warning if a rule names a namespace that cannot exist, as with a pattern in another syntax.
+--- Says what to write instead if a rule names a namespace that cannot exist, as with a pattern in another syntax.
 ---@param rule kv.CheckedRule
----@return string?
+---@return string? why
+---@return string? field
 function members.odd_name(rule)
   for _, field in ipairs { 'scope', 'except' } do
     local given = rule.given[field] or {}
     for _, scope in ipairs(given[1] and given or { given }) do
-      local why = scope.namespace and families.why_invalid(scope.namespace:sub(1, 63) .. '*')
-      if why then return ('%s: %s'):format(rule.where(field), why) end
+      local why = scope.namespace and families.why_invalid(scope.namespace)
+      if why then return why, field end
     end
   end
 end
 
---- Returns the family of a rule's scopes; nil if they have no valid pattern.
+--- Returns the family of a rule's scopes; nil if they have no pattern. An invalid one counts as a name that no namespace
+--- has, so that a folder of an earlier release still loads.
 ---@param included kv.RuleScope[]
 ---@param excluded kv.RuleScope[]
 ---@return kv.Family?
 function members.family_of(included, excluded)
-  local family = { items = {}, patterns = {}, hash = 0, has_members = false, is_cluster = not included[1] }
+  local function is_pattern(name) return name ~= nil and families.is_pattern(name) and not families.why_invalid(name) end
+  local function has_pattern(list)
+    for _, given in ipairs(list) do
+      if is_pattern(given.namespace) then return true end
+    end
+    return false
+  end
+  if not has_pattern(included) and not has_pattern(excluded) then return nil end
+  local items = {}
   for _, list in ipairs { included, excluded } do
     for _, given in ipairs(list) do
-      local item = { namespace = given.namespace or 'default', keys = copy_of(given), excludes = list == excluded }
-      family.items[#family.items + 1], item.keys.namespace = item, ''
-      if is_valid_pattern(item.namespace) then
-        family.patterns[#family.patterns + 1], family.has_members = item.namespace, family.has_members or not item.excludes
-      end
+      local unnamed = copy_of(given)
+      unnamed.namespace = ''
+      local item = ranges.of_bounds(assert(keys_of({ unnamed }, {}, tostring)).bounds) --[[@as kv.FamilyItem]]
+      item.namespace, item.is_pattern, item.excludes = given.namespace or 'default', is_pattern(given.namespace), list == excluded
+      items[#items + 1] = item
     end
   end
-  if not family.patterns[1] then return nil end
-  for _, item in ipairs(family.items) do
-    local text = (item.excludes and '-' or '+') .. item.namespace .. table.concat(assert(keys_of({ item.keys }, {}, tostring)).bounds)
-    for i = 1, #text do family.hash = (family.hash * 257 + text:byte(i)) % HASH_PRIME end
-  end
-  return family
+  return { items = items, has_members = has_pattern(included), is_cluster = not included[1] }
 end
 
---- Returns the keys that a family has in each namespace; of the whole cluster, those that it leaves out. In these bounds
---- "\0eu/" is a key, and "\1" the end of the namespace. Namespaces with the same keys share their bounds.
+--- Returns the keys that a family has in each namespace, written as in its items; of the whole cluster, those that it
+--- leaves out. Namespaces with the same keys share their bounds.
 ---@param family kv.Family
 ---@param find kv.NameFinder
 ---@return table<string, kv.Bounds>
@@ -93,16 +97,15 @@ function members.keys(family, find)
     for _, name in ipairs(find(item.namespace, item.excludes)) do choices[name] = (choices[name] or ' ') .. i .. ' ' end
   end
   for name, choice in pairs(choices) do
-    if by_choice[choice] == nil then
+    if not by_choice[choice] then
       local added, removed = {}, {}
       for i in choice:gmatch '%d+' do
         local item = family.items[tonumber(i)]
-        table.insert(item.excludes and not family.is_cluster and removed or added, item.keys)
+        table.insert(item.excludes and not family.is_cluster and removed or added, item)
       end
-      local scope = added[1] and keys_of(added, removed, tostring)
-      by_choice[choice] = scope and scope.bounds or false
+      by_choice[choice] = ranges.minus(ranges.join(added), ranges.join(removed))
     end
-    keys[name] = by_choice[choice] or nil
+    keys[name] = by_choice[choice][1] and by_choice[choice]
   end
   return keys
 end
@@ -185,12 +188,21 @@ local function list_members(family, namespaces, find)
   end
   for _, item in ipairs(family.items) do
     local name = item.namespace
-    local must_exist = not is_valid_pattern(name) and item.excludes == family.is_cluster
+    local must_exist = not item.is_pattern and item.excludes == family.is_cluster
     if must_exist and not find(name, false)[1] then
       return list, ('there is no namespace "%s": create it, or correct the scope'):format(name)
     end
   end
   return list
+end
+
+--- Returns the keys that a family has, or of the whole cluster leaves out, in these namespaces; nil if there are none.
+---@param family kv.Family
+---@param namespaces table<string, kv.Namespace>
+---@return kv.FamilyRange?
+function members.among(family, namespaces)
+  local list = list_members(family, namespaces, finder_of(namespaces))
+  return list[1] and range_of(list)
 end
 
 --- The same as ranges.resolver(), but also for scopes with patterns. A family without members has no range and no reason.

@@ -38,7 +38,7 @@ function rows:copy(like, range)
   local keys = self.add_records(range, rule.scope)
   for name, value in pairs(like) do row[name] = value end
   row.from, row.to, row.gaps, row.members = keys.from, keys.to, keys.gaps, range.members and #range.members
-  row.divides = rule.given.split_key and soft.has_plain_buckets(range.namespace) or nil
+  row.divides = rule.given.split_key and (range.members ~= nil or soft.has_plain_buckets(range.namespace)) or nil
   self.checked[row], self.ranges[row] = rule, range
   return row
 end
@@ -52,9 +52,6 @@ end
 function rows:of_rule(rule, answers, covered, is_lacking)
   local own, has_members = {}, rule.scope.family and rule.scope.family.has_members
   self.checked[answers] = rule
-  if has_members and covered[1] and rule.given.split_key then -- `divides` must be right for each member of a row
-    covered = members.partition(covered[1], function(member) return soft.has_plain_buckets(member.namespace) end)
-  end
   for i, range in ipairs(covered) do own[i] = self:copy(answers, range) end
   if not own[1] or has_members and is_lacking then own[#own + 1] = answers end
   answers.members = has_members and not is_lacking and 0 or nil
@@ -113,7 +110,9 @@ end
 ---@param check kv.SegmentCheck
 function rows:check_new_member(row, last, replicas, check)
   local covering = {}
-  for _, other in ipairs(last.rules) do covering[#covering + 1] = other.from == '' and not other.gaps and other or nil end
+  for _, other in ipairs(last.rules) do -- one with a pattern may leave the new member out
+    covering[#covering + 1] = other.from == '' and not other.gaps and not self.checked[other].scope.family and other or nil
+  end
   covering[#covering + 1] = row
   check({ from = last.from, rules = covering }, replicas, function(culprit, field, why)
     if culprit == row then row.warning = ('%s: it could not hold for a new namespace: %s'):format(self.checked[row].where(field), why) end

@@ -26,14 +26,15 @@ local PIECE_BYTES_MIN = 16 -- that a range inside it counts for, so that a plan 
 local function sample_patterns(rules, fail)
   local seen, patterns, names, common_count = {}, {}, {}, 0
   for _, rule in ipairs(rules) do
-    for _, pattern in ipairs(rule.scope.family and rule.scope.family.patterns or {}) do
-      for _, other in ipairs(seen[pattern] and {} or patterns) do
+    for _, item in ipairs(rule.scope.family and rule.scope.family.items or {}) do
+      local pattern, is_new = item.namespace, item.is_pattern and not seen[item.namespace]
+      for _, other in ipairs(is_new and patterns or {}) do
         local common = families.common(pattern, other)
         if common and not families.is_narrower(pattern, other) and not families.is_narrower(other, pattern) then
           names[common], common_count = true, common_count + 1
         end
       end
-      if not seen[pattern] then patterns[#patterns + 1], seen[pattern], names[pattern] = pattern, true, true end
+      if is_new then patterns[#patterns + 1], seen[pattern], names[pattern] = pattern, true, true end
       if #patterns > PATTERNS_MAX then fail(rule, 'scope', ('the rules have more than %d different patterns'):format(PATTERNS_MAX)) end
       if common_count > COMMON_MAX then fail(rule, 'scope', ('more than %d pairs of patterns overlap in part'):format(COMMON_MAX)) end
     end

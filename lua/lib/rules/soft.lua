@@ -11,6 +11,7 @@ local values_of = require 'lib.values'
 local soft = { version = 7 } -- as in lib/rules/hard.lua
 
 local SPLIT_KEYS_MAX = 1000 -- of one rule
+local FAMILY_KEYS_MAX = 20000 -- in all members together, so that new ones cannot use up the budget of a plan
 local BUCKET_BYTES = 2
 
 ---@class kv.PlacedRule: kv.Range a rule whose scope exists
@@ -19,6 +20,7 @@ local BUCKET_BYTES = 2
 ---@field given kv.Rule
 ---@field params table
 ---@field member? string  the one namespace of a family to which it applies
+---@field family_size? integer  with `member`
 
 ---@class kv.Prefs all soft rules of a segment together
 ---@field prefer_replica kv.PlacedRule[]
@@ -61,6 +63,7 @@ function soft.place(rules, namespaces)
       place(whole or rule, range, range.namespace)
       for _, member in ipairs(each and range.members or {}) do
         place(each, ranges.of_bounds(member.bounds), member.namespace, member.name)
+        list[#list].family_size = #range.members
       end
     end
   end
@@ -222,6 +225,10 @@ local function boundaries_of(rule, context)
   local list, boundaries = rule.given.split_at(rule.params, context) or {}, {}
   local function check(holds, message) if not holds then files.fail(rule.checked, 'split_at', message) end end
   check(type(list) == 'table' and #list <= SPLIT_KEYS_MAX, ('split_at must return a list of at most %d keys'):format(SPLIT_KEYS_MAX))
+  if #list * (rule.family_size or 1) > FAMILY_KEYS_MAX then
+    check(false, ('split_at returns %d keys for each of %d namespaces, and may return %d in all: return fewer')
+      :format(#list, rule.family_size, FAMILY_KEYS_MAX))
+  end
   for i, key in ipairs(list) do
     check(type(key) == 'string' and #key <= 4096, ('split_at must return keys of up to 4096 bytes, not %s'):format(type(key)))
     check(not rule.namespace.hashed, 'split_at needs a namespace whose keys are in order; this one spreads them over buckets')

@@ -123,8 +123,14 @@ bool script_rules_tabulate(lua_State *L, struct script_bundle *b)
 {
     struct pd_rules *checked = NULL;
     struct err e = { 0 };
-    if (b->rules_digest == 0)
+    struct bytes unused;
+    /* Without rules of its own, a node still adds new namespaces to the table that the PD leader retains. */
+    if (b->rules_digest == 0 &&
+        (script_view_pd(b->state->view)->rules_id == 0 ||
+         !script_sources_find(b->state->sources, "lib/rules.lua", &unused))) {
+        buf_clear(&b->rules);
         return true;
+    }
     push_function(L, "table");
     script_object_push_view(L);
     script_u64_push(L, b->rules_digest);
