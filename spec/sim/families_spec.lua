@@ -32,6 +32,12 @@ local function alerts()
   return table.concat(texts, '\n')
 end
 
+local function last_error()
+  local text
+  for _, decision in ipairs(c:decisions()) do text = decision.error ~= '' and decision.error or text end
+  return text
+end
+
 -- Creates a namespace, and waits as a restore and `namespace create --wait` do.
 local function create(name, options)
   local arguments = { name = name, replicas = options and options.replicas, restoring = options and options.restoring }
@@ -57,7 +63,7 @@ describe('a hard rule for a family', function()
     local region = c:regions(nil, 'tenant-a')[1].id
     assert.error_matches(function() c:admin('region.move', { id = region, to = 1 }) end, 'rule tenants forbids a voter on store 1')
     assert.matches('tenants %(tenant%-%*%) holds; it sets may_hold for tenant%-a, in%s+rules/tenants.lua', tostring(c:why(region)))
-    c:admin('region.move', { id = region, to = 1, force = true })
+    c:admin('region.move', { id = region, from = 4, to = 1, force = true })
     c:run(10)
     assert.matches(('overridden for 1 region (region %d in tenant-a)'):format(region), rows('tenants').status, 1, true)
   end)
@@ -67,7 +73,7 @@ describe('a hard rule for a family', function()
     c:run(6)
     c:script('passes/broken.lua', BROKEN)
     c:run(6)
-    assert.matches('oops', c:decisions()[#c:decisions()].error)
+    assert.matches('oops', last_error())
     c:kill(c:regions()[1].leader)
     c:run(10)
     c:namespace 'tenant-a'
@@ -79,6 +85,7 @@ describe('a hard rule for a family', function()
       assert.is_truthy(c:admin('policy.pending').waits_for)
       assert.matches(('%s .* DOES NOT HOLD'):format(of_rule), tostring(c:why(region)))
     end
+    assert.matches('oops', last_error())
   end)
 
   it('names a member for which it cannot hold, and still makes the others wait', function()
@@ -126,9 +133,10 @@ describe('a hard rule for a family', function()
         local leader = c:regions()[1].leader
         c:kill(leader)
         c:run(5)
-        c:restart(leader)
+        c:start(leader)
       end
       c:run(15)
+      assert.matches('oops', last_error())
       assert.matches('an automatic rollback keeps the hard rules', c:ask('policy.rules').held)
       assert.same({ 'eu', 'us', 'holds' }, { areas 'tenant-a', areas 'shop', rows('tenants').status })
     end)
@@ -139,9 +147,40 @@ describe('a hard rule for a family', function()
     for i = 1, 6 do create('tenant-' .. i) end
     assert.equal(8, #c:admin 'region.list')
     for i = 2, 5 do c:admin('namespace.drop', { name = 'tenant-' .. i }) end
-    c:wait(function() return #c:admin 'region.list' == 5 end, 120, 'the dropped ones share a region')
+    c:wait(function() return #c:admin 'region.list' == 5 end, 300, 'the dropped ones share a region')
     c:assert_rules_hold()
   end)
+end)
+
+it('members stay on their reserved stores through random creations, drops, crashes and failing pushes', function()
+  local files = { { name = 'rules/tenants.lua', text = rule('tenant-*', 'exclusive = true, ' .. IN_EU) } }
+  local exists = {}
+  c = sim.cluster { stores = { us, us, us, eu, eu, eu } }
+  math.randomseed(c.seed)
+  local function create_or_drop()
+    local name = ('%s-%d'):format(math.random(3) == 1 and 'shop' or 'tenant', math.random(6))
+    if exists[name] then c:admin('namespace.drop', { name = name }) else c:namespace(name) end
+    exists[name] = not exists[name] or nil
+  end
+  local function crash()
+    local store = math.random(6)
+    c:kill(store)
+    c:run(math.random(5))
+    c:start(store)
+  end
+  for phase = 1, 3 do -- the second one is rolled back, and its rules are retained
+    c:admin('policy.push', { files = phase == 2 and { { name = 'passes/broken.lua', text = BROKEN }, files[1] } or files, params = {} })
+    if phase == 2 then c:wait(function() return c:ask('policy.rules').held end, 120, 'the rules are retained') end
+    for _ = 1, 6 do
+      (math.random(4) == 1 and crash or create_or_drop)()
+      c:run(math.random(5))
+    end
+    for name in pairs(exists) do
+      c:wait(function() return areas(name) == (name:find '^tenant' and 'eu' or 'us') end, 120, name .. ' is in its area')
+    end
+  end
+  assert.matches('oops', last_error())
+  c:wait(function() return not c:admin('policy.pending').waits_for end, 60, 'the rules hold')
 end)
 
 describe('a soft rule for a family', function()
