@@ -30,7 +30,7 @@ local NAMES_SHOWN = 3
 ---@field bounds kv.Bounds  of its encoded keys in the scope
 
 ---@class kv.FamilyRange: kv.Range
----@field members? kv.Member[]  by name; nil unless `scope` has a pattern
+---@field members? kv.Member[]  nil unless `scope` has a pattern
 
 --- Gives the names that a name or pattern stands for. `excludes`: it is in `except`.
 ---@alias kv.NameFinder fun(text: string, excludes: boolean): string[]
@@ -163,8 +163,10 @@ end
 ---@return string  such as "tenant-a, tenant-b, tenant-c and 5 more"
 function members.show(list)
   local names = {}
-  for i = 1, math.min(#list, NAMES_SHOWN) do names[i] = list[i].name end
-  return table.concat(names, ', ') .. (#list > NAMES_SHOWN and (' and %d more'):format(#list - NAMES_SHOWN) or '')
+  for i, member in ipairs(list) do names[i] = member.name end
+  table.sort(names)
+  return table.concat(names, ', ', 1, math.min(#list, NAMES_SHOWN))
+    .. (#list > NAMES_SHOWN and (' and %d more'):format(#list - NAMES_SHOWN) or '')
 end
 
 --- Returns the members of a family, and why it lacks some keys that it names.
