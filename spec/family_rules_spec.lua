@@ -2,6 +2,7 @@
 local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
 local members = require 'lib.rules.members'
+local origin = require 'lib.origin'
 local retained = require 'lib.rules.retained'
 local scopes = require 'lib.rules.scopes'
 local soft = require 'lib.rules.soft'
@@ -226,6 +227,11 @@ describe('the soft rule of a family', function()
     assert.same({ 'a (ta)', 'a (tb)', 'a (tb)' }, { a.together.name, b.together.name, b.max_leaders.name })
     assert.same({ 1, 1, 1 }, { #a.moves, #a.apart, #placed:prefs_at(scopes.encode(1)).related.apart })
     assert.equal(a.moves[1], b.moves[1])
+  end)
+
+  it('is the cause of the proposals for any member', function()
+    local rule = place({ scope = scope 't*', scatter = true }, { 'ta' }):prefs_at(scopes.encode(2)).scatter
+    assert.same({ 'a (ta)', 'rules/a.lua' }, { rule.name, origin.files_of { rule } })
   end)
 
   it('splits each member at the same keys, but no hash namespace', function()

@@ -94,7 +94,8 @@ end
 function origin.files_of(rules)
   local text ---@type string?
   for _, rule in ipairs(rules) do
-    local longer = ('%srules/%s.lua'):format(text and text .. ', ' or '', rule.name)
+    local name = rule.name:gsub(' %([%w_-]+%)$', '') -- without "(exclusive)", or the member of a family
+    local longer = ('%srules/%s.lua'):format(text and text .. ', ' or '', name)
     if not text or #longer <= FILE_BYTES_MAX then text = longer end
   end
   return text
