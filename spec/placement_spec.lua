@@ -61,6 +61,17 @@ describe('placement.stores', function()
     assert.equal('of unknown size', evaluate({ capacity_bytes = 0, available_bytes = 0 }).closed)
   end)
 
+  it('expects the first heartbeat of a store only from a new PD leader, and for silent_ms', function()
+    local function is_unheard(session_ms, capacity)
+      local c = cluster.new({ 'a', 'b', 'c' }, 1)
+      c.stores[1].capacity, c.session_began = capacity, c.now - session_ms
+      return placement.stores(c:view(), params)[1].unheard
+    end
+    assert.is_true(is_unheard(params.silent_ms - 1, 0))
+    assert.is_false(is_unheard(params.silent_ms, 0))
+    assert.is_false(is_unheard(0, 1e12))
+  end)
+
   it('weighs regions and bytes relative to the size of the disk', function()
     local c = cluster.new({ 'a', 'b', 'c' }, 4)
     c.stores[1].capacity = 2e12
@@ -112,6 +123,18 @@ describe('placement.best', function()
     assert.equal('store 3 has enough to do', why)
   end)
 
+  it('waits for an unheard store only if that is better than all others', function()
+    local region, stores = cluster.one({ 'a', 'b', 'c', 'a', 'c' }, { 1, 2 })
+    stores[3].closed, stores[3].unheard = 'of unknown size', true
+    assert.equal('5', id_of(placement.best(stores, region)))
+    stores[5].closed = 'down'
+    local store, why = placement.best(stores, region)
+    assert.is_nil(store)
+    assert.equal('the new PD leader waits for the first heartbeat of store 3', why)
+    stores[3].unheard = false
+    assert.equal('4', id_of(placement.best(stores, region)))
+  end)
+
   it('says why no store is suitable', function()
     local region, stores = cluster.one({ 'a', 'b', 'c', 'd', 'e' }, { 1, 2, 3 })
     stores[4].room, stores[5].closed = 0, 'down'
@@ -150,6 +173,17 @@ describe('placement.leader', function()
     local region, stores = cluster.one({ 'a', 'b', 'c' })
     stores.by_id[region.peers[3].store] = nil
     assert.equal('2', id_of(placement.leader(stores, region, u64(1))))
+  end)
+
+  it('is not chosen while a better store is unheard', function()
+    local region, stores = cluster.one({ 'a', 'b', 'c' })
+    local function is_on_time(store) return not store.late end
+    stores[2].late, stores[2].unheard = true, true
+    assert.equal('3', id_of(placement.leader(stores, region, u64(1), is_on_time)))
+    stores[3].no_leaders = true
+    assert.is_nil(placement.leader(stores, region, u64(1), is_on_time))
+    stores[2].unheard = false
+    assert.equal('3', id_of(placement.leader(stores, region, u64(1), is_on_time)))
   end)
 
   it('is not on a draining store', function()

@@ -18,6 +18,7 @@ local scatter = require 'lib.scatter'
 local pass = { name = 'preferences', params = prefer.params }
 
 ---@class kv.PreferencesState
+---@field ran? number  time of the last run
 ---@field since? table<string, number>  region -> time since which another store is preferred for its leader or a replica
 ---@field chained? table<string, number>  rule -> time since which only a chain of transfers, or a vote, can even out its shares
 
@@ -70,8 +71,9 @@ end
 ---@param params table
 ---@param state kv.PreferencesState
 function pass.run(round, params, state)
+  if round:was_away_since(state.ran) then state.since, state.chained = nil, nil end -- meanwhile the heartbeats of all stores arrive
   local now, since, moves_max = round.view.now, state.since or {}, limits_of(balance.params, round.stores).moves_max
-  state.since = since
+  state.ran, state.since = now, since
   groups.follow(round)
   local regions = {}
   for region in prefer.regions(round.view, round.stores, params, since) do regions[#regions + 1] = region end

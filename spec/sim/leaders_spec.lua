@@ -64,3 +64,22 @@ describe('a move of the leader\'s replica', function()
     c:close()
   end)
 end)
+
+describe('a new PD leader', function()
+  it('keeps the leaders of a draining store in their preferred zone', function()
+    local c = require('flotilla.sim').cluster { stores = 4, -- stores 1 and 4 are in zone a
+      rules = { near = "return { scope = { prefix = 'k' }, prefer_leader = function(store) return store.labels.zone == 'a' end }" } }
+    for i = 1, 39 do c:split(('k%02d'):format(i)) end
+    c:settle()
+    if c:regions()[1].leader ~= 1 then c:admin('region.transfer_leader', { id = 1, store = 1 }) end
+    local since, led = c:now(), {}
+    for _, region in ipairs(c:regions 'k') do led[region.id] = region.leader == 1 or nil end
+    assert.is_not_nil(next(led))
+    c:admin('store.drain', { id = 1 })
+    c:wait(function() return #c:regions_on(1) == 0 end, 300)
+    for _, transfer in ipairs(c:proposals { kind = 'transfer_leader', accepted = true }) do
+      if transfer.at >= since and led[transfer.region] then assert.equal(4, transfer.to, transfer.reason) end
+    end
+    c:close()
+  end)
+end)

@@ -183,7 +183,7 @@ static bool next_vote_change(const struct pd_view *view, const struct pd_region_
 
 /* Sets `ret` to the next step of a directive whose target store has no voter yet: add a learner there, or make the
  * learner a voter (next_vote_change()). If the store is lost, or has no room for a learner, the step is to cancel the
- * directive. False: the learner has not caught up yet. */
+ * directive. False: it must wait for the store, or for the learner to catch up. */
 static bool next_target_step(const struct pd_view *view, const struct pd_region_view *r,
                              const struct pd_repair_config *config, struct pd_proposal *ret)
 {
@@ -198,6 +198,8 @@ static bool next_target_step(const struct pd_view *view, const struct pd_region_
     }
     /* after the directive is cancelled, the next plan may find a store that has room */
     if (target_peer == NULL && !pd_repair_has_room(s, r, config->free_min)) {
+        if (s->capacity_bytes == 0) /* a new PD leader has no heartbeat of it yet */
+            return false;
         *ret = make_proposal(r, PD_CANCEL, NO_STORE, NO_STORE);
         snprintf(ret->reason, sizeof ret->reason, "store %llu has no room for it any more",
                  ID(r->to));

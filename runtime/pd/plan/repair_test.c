@@ -332,6 +332,19 @@ TEST(repair_finishes_a_move_whose_source_is_gone)
     free(m);
 }
 
+TEST(repair_keeps_a_move_until_the_first_heartbeat_of_its_target)
+{
+    struct model *m = model_new(/* stores */ 4, /* regions */ 1, /* replicas */ 3);
+    m->regions[0].from = 2, m->regions[0].to = 4;
+    store_of(m, 4)->available_bytes = store_of(m, 4)->capacity_bytes = 0;
+    settle(m);
+    CHECK_EQ(m->regions[0].to, 4);
+    store_of(m, 4)->available_bytes = store_of(m, 4)->capacity_bytes = 1 << 30;
+    settle(m);
+    check_replicas(m, 3, /* except */ 2);
+    free(m);
+}
+
 /* There are directives that move replicas to store 5, but its disk has filled up. The replicas must go to other
  * stores. */
 TEST(repair_goes_elsewhere_when_the_target_has_filled_up)
