@@ -123,6 +123,7 @@ static void load_file(struct file *f, const struct script_limits *limits,
     if (script_state_open(&config, &s, &f->error) != ERR_OK)
         return;
     s->sources = f->sources;
+    s->blames = is_guard(f);
     if (script_state_run(s, stop, call_describe, f, &f->error) == ERR_OK)
         f->about = script_marshal_take(s);
     if (f->about != NULL && !is_plain(f) && caller != NULL) {

@@ -4,7 +4,7 @@
 --   hooks.begin() ... the table is made, the passes run ... hooks.finish() --> the failures, for the PD leader
 --
 -- 1. In a plan, a soft hook that has failed is not asked again for a while, and a hard one keeps only its refusals.
--- 2. Between plans nothing is caught or remembered, so a question such as `region why` cannot turn a hook off.
+-- 2. Between plans an error is raised and not remembered, so a question such as `region why` cannot turn a hook off.
 local mistakes = require 'lib.rules.mistakes'
 
 local hooks = {}
@@ -94,9 +94,10 @@ end
 function hooks.call(rule, hook, f, ...)
   local of_rule = failed[rule.name]
   if of_rule and of_rule[hook] then return nil end
-  if not (guard and now) then return (f(...)) end
+  if not guard then return (f(...)) end
   local ok, result, is_endless = guard(f, ...)
   if ok then return result end
+  if not now then error(describe(rule, hook, result), 0) end
   turn_off(rule, hook, result, is_endless)
 end
 

@@ -857,6 +857,7 @@ err_t script_bundle_complete(const struct script_bundle *given, const struct scr
     if (rc == ERR_OK) {
         b->state->sources = b->sources;
         b->state->out = b->printed;
+        b->state->blames = true;
         rc = check_bundle(b, stop, params, old, e);
     }
     b->preferred = NULL; /* these belong to the caller */

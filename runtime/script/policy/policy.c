@@ -6,6 +6,7 @@
 
 #include "base/must.h"
 #include "pd/check_proposal.h"
+#include "sandbox/blame.h"
 #include "sandbox/limit.h"
 #include "view_objects.h"
 #include "params.h"
@@ -375,7 +376,7 @@ static int isolate(lua_State *L)
     lua_insert(L, 1);
     push_configured_modules(L);
     lua_setfield(L, LUA_REGISTRYINDEX, "script.modules");
-    int status = lua_pcall(L, lua_gettop(L) - 2, 1, 0);
+    int status = script_blame_pcall(L, lua_gettop(L) - 2, 1);
     lua_pushvalue(L, 1);
     lua_setfield(L, LUA_REGISTRYINDEX, "script.modules");
     return status == 0 ? 1 : lua_error(L);

@@ -13,6 +13,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "blame.h"
 #include "env/env.h"
 #include "env/marks.h"
 #include "env/thread_cpu.h"
@@ -307,7 +308,7 @@ int script_limit_guard(lua_State *L)
     lua_pushboolean(L, 1);
     lua_insert(L, 1);
     s->budget = begin + share < budget ? begin + share : budget;
-    int status = lua_pcall(L, lua_gettop(L) - 2, LUA_MULTRET, 0);
+    int status = script_blame_pcall(L, lua_gettop(L) - 2, LUA_MULTRET);
     s->budget = budget;
     if (status == 0 && s->breach == ERR_OK)
         return lua_gettop(L);

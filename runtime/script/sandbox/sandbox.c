@@ -4,6 +4,7 @@
 
 #include <luajit.h>
 
+#include "blame.h"
 #include "limit.h"
 #include "marshal.h"
 #include "policy/sources.h"
@@ -291,7 +292,10 @@ static int l_require(lua_State *L)
     lua_pushvalue(L, 1);
     lua_pushboolean(L, 0); /* false: the module is still running */
     lua_rawset(L, 2);
-    lua_call(L, 0, 1);
+    if (!s->blames)
+        lua_call(L, 0, 1);
+    else if (script_blame_pcall(L, 0, 1) != 0) /* shipped scripts catch the errors of require() */
+        return lua_error(L);
     /* A file at the top is refused here, before the file that requires it fails and gets the blame. */
     bool is_useless = strpbrk(name, "./") == NULL && !lua_istable(L, -1) && !lua_isfunction(L, -1);
     if (lua_isnil(L, -1) || lua_isboolean(L, -1) || is_useless) {
@@ -326,7 +330,7 @@ static int l_modules(lua_State *L)
 
 enum { OUT_MAX = 1 << 20 }; /* bytes that one run can print */
 
-/* print() appends to s->out. If that is NULL, as in policies, it does nothing. */
+/* print() appends to s->out. If that is NULL, as in the policies of a node, it does nothing. */
 static int l_print(lua_State *L)
 {
     struct script_state *s = script_state_of(L);

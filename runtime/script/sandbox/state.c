@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "blame.h"
 #include "limit.h"
 #include "sandbox.h"
 #include "policy/sources.h"
@@ -84,7 +85,7 @@ static int on_error(lua_State *L)
     const char *trace = lua_tolstring(L, -1, &len);
     set_trace(&script_state_of(L)->trace, trace, len);
     lua_pop(L, 1);
-    return 1;
+    return script_blame(L);
 }
 
 /* Converts an error value to text. The text of a table is its field `message`, if it has one. */
