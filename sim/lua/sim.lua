@@ -33,7 +33,7 @@ local open_capture = require 'flotilla.sim.captured'
 local tables = require 'flotilla.sim.tables'
 
 for _, subject in ipairs { 'time', 'stores', 'network', 'regions', 'scripts', 'decisions', 'data', 'assertions', 'describe', 'hosted',
-  'quotas' } do
+  'quotas', 'printed' } do
   require('flotilla.sim.' .. subject)
 end
 
@@ -157,6 +157,7 @@ function sim.cluster(options)
   self.began = wall - now + self.clock_offset
   local ok, why = pcall(start, self, stores)
   if not ok then
+    self:_copy_printed()
     self.core:close()
     error(why, 2)
   end

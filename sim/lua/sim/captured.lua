@@ -64,6 +64,7 @@ function machines:store(id)
 end
 
 function machines:now() return self.seconds end
+function machines:printed() return self:request 'replay.printed' end
 function machines:pd_leader() return self.state.has_pd_leader and 1 or nil end
 function machines:call(_, name, arguments) return self.replay:call(name, arguments) end
 function machines:kill(id) self:change('replay.change_store', { id = id, up = false }) end

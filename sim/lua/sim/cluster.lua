@@ -27,6 +27,8 @@ local scan = assert(loadstring(core.scripts()['lib/scan.lua'], '@lib/scan.lua'))
 ---@field fresh integer                   new decisions since all were last copied
 ---@field failures { what: string, error: string }[]  refused scripts and failed plans, each error once
 ---@field seen table<string, boolean>     error of a failure -> whether the spec has looked at it
+---@field shown kv.Printed?               the printed lines that were written to standard error
+---@field unread string[]?                those that c:printed() has not returned yet
 ---@field scheduler Sim.Scheduler?        of the callers of its apps
 ---@field calls table<integer, Sim.Call>  of its apps, in progress
 ---@field closed boolean?

@@ -67,6 +67,7 @@ end
 --- decisions, and folds repeats.
 ---@param limit? integer  requests only so many, unless older ones may be new too
 function cluster:copy_decisions(limit)
+  self:_copy_printed()
   -- the outcomes of older decisions change, so all are copied again before the PD leader forgets them
   if not limit or self.fresh >= KEPT / 4 then limit, self.fresh = KEPT, 0 end
   local node = self.core:pd_leader()
