@@ -6,6 +6,7 @@ local guard_report = require 'lib.guards.report'
 local measure = require 'lib.replay.measure'
 local plan_error = require('forecast').plan_error
 local players = require 'lib.replay.player'
+local printed = require 'lib.printed'
 
 local comparison = {}
 
@@ -25,6 +26,7 @@ local GROWTH_MAX, REGIONS_SPARED = 10, 2000 -- a replay ends at so many times to
 ---@field harms string[]
 ---@field silences string[]  of guards that give no verdict
 ---@field failure? string  of a plan
+---@field printed string[]  by the policy
 
 ---@alias kv.CauseRow { kind: string, rule: string?, scope: string?, example: string, in_force: integer, new: integer }
 
@@ -47,16 +49,19 @@ local GROWTH_MAX, REGIONS_SPARED = 10, 2000 -- a replay ends at so many times to
 local function play(day, stage, is_new, ms, deadline)
   stage.open(is_new)
   local player, shown, failure, paused = players.new(day), nil, nil, nil
+  local output = printed.new()
   local function is_late() return stage.now() >= deadline end
   repeat
     local progress = player:run(math.min(SLICE_MS, ms - player.ms), deadline < math.huge and is_late or nil)
+    output:add(day.call 'replay.printed', player.ms / 1000)
     local status = ('replay of the %s: %d %%'):format(is_new and 'new policy' or 'policy in force', math.floor(100 * player.ms / ms))
     if status ~= shown then stage.show(status) end
     shown, paused, failure = status, paused or progress.paused[1], failure or progress.failed > 0 and plan_error(day.call) or nil
   until player.ms >= ms or is_late() or #player.tracks > GROWTH_MAX * day.regions + REGIONS_SPARED
   local harms, silences = guard_report.warnings(day.call('policy.rules').guards)
   if paused then harms[#harms + 1] = ('region %s goes back and forth: %s'):format(tostring(paused.id), paused.why) end
-  return { player = player, scopes = day.call 'replay.scopes', harms = harms, silences = silences, failure = failure }
+  return { player = player, scopes = day.call 'replay.scopes', harms = harms, silences = silences, failure = failure,
+    printed = output.lines }
 end
 
 --- Returns the name of the narrowest rule whose scope has a key.

@@ -2,6 +2,7 @@
 -- sim/replay/README.md.
 
 local guard_report = require 'lib.guards.report'
+local printed = require 'lib.printed'
 local replay = require 'lib.replay'
 local survival = require 'survival'
 
@@ -9,8 +10,12 @@ local forecast = {}
 
 local STEP_MS, HURRIED_STEP_MS = 1000, 5000
 local LIMIT_MS = 24 * 3600000
-local STALLED_MS = 3600000 -- for so long proposals may be accepted without a change that is completed
-local REPEATS_MAX = 10     -- of the very same change
+-- The work of a preview is counted in instructions of Lua, so that its verdict is the same on every machine.
+local WORK_MAX, WORK_PER_REGION = 7e7, 2e5 -- the second for each region at the start, and for each split of real data
+local REAL_BYTES = 65536    -- data is finite, but empty regions can be split forever
+local VIEW_WORK = 20        -- what a plan costs outside of Lua, for each region
+local FRUITLESS_MAX = 100   -- steps that accept proposals, while no change is completed
+local REPEATS_MAX = 10      -- of the very same change
 local CHANGES_IN_FULL = 100 -- after so many, a large cluster hurries
 local REGIONS_PER_PACE, PACE_MAX, PACE_GROWTH = 200, 100, 1.5
 -- The parameters that only limit how much happens at a time, and by which part of the pace they grow.
@@ -26,10 +31,12 @@ local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits'
 ---@field lose? any[] ids of stores
 ---@field drain? any[]
 ---@field add? table<string, string>[] the labels of each new store
+---@field effort? number a factor for the limits of work and time
 
 ---@class kv.Forecast
 ---@field ok boolean there are no problems
----@field at_rest boolean false: the counts are those until the first problem
+---@field at_rest boolean false: the counts are those until the first problem, or until the limit of work
+---@field unfinished? string the warning that this limit was reached
 ---@field moves integer replicas that are moved, added or removed
 ---@field bytes number to copy
 ---@field transfers integer
@@ -43,6 +50,7 @@ local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits'
 ---@field survives { scope: string, survives: string }[] at rest
 ---@field lowered string[] the warnings of keys that survive less than before
 ---@field harms string[] the warnings of guards
+---@field printed string[] by the policy
 ---@field latencies? kv.ScopeLatency[] added by preview.lua
 ---@field replay? kv.Comparison the same
 ---@field quotas? kv.QuotaForecast[] the same
@@ -160,33 +168,57 @@ local function hurry(call, so_far)
   so_far.pace = pace
 end
 
---- Advances time until nothing was accepted for `quiet_ms`, or until a problem shows that this will not happen. If the
---- placement driver pauses a region whose last change was no repeat, this waits for what follows the pause.
+--- Returns the warning for a preview that has reached its limit.
+---@param ms number  of simulated time
+---@param change? table  the last one
+---@param effort number
+---@return string
+local function describe_unfinished(ms, change, effort)
+  local time = ms < 120000 and ('%.0f s'):format(ms / 1000) or ('%.0f min'):format(ms / 60000)
+  local last = change and ('; its last change was a %s (%s)'):format(change.kind, change.reason) or ''
+  return ('the preview has not finished: it has reached its limit of work after %s of simulated time%s. The policy may still come '
+    .. 'to rest: `flotilla policy preview --effort %g` goes further'):format(time, last, 10 * effort)
+end
+
+--- Advances time until nothing was accepted for `quiet_ms`, until a problem shows that this will not happen, or until the
+--- work is used up. If the placement driver pauses a region whose last change was no repeat, this waits for what follows.
 ---@param call kv.ReplayCall
 ---@param report kv.Forecast
 ---@param quiet_ms number
----@param busy_ms number  the quiet cannot begin earlier
-local function run_to_rest(call, report, quiet_ms, busy_ms)
-  local seen, last, changed_ms, ms = { reasons = {}, changes = {}, transfers = {}, all = 0 }, { accepted = 0 }, 0, 0
-  local repeats = {} -- region -> how often its last change was made
+---@param start table  the result of replay.describe
+---@param effort number
+local function run_to_rest(call, report, quiet_ms, start, effort)
+  local seen, last, ms = { reasons = {}, changes = {}, transfers = {}, all = 0 }, { accepted = 0, plans = 0 }, 0
+  local repeats, fruitless = {}, 0 -- repeats: region -> how often its last change was made
   local hurried, splits = { pace = 1 }, nil -- splits: until the last call of hurry()
+  local busy_ms, work, work_max = start.cooldown_ms, 0, WORK_MAX + WORK_PER_REGION * start.regions
+  local output = printed.new()
+  report.printed = output.lines
   while ms <= busy_ms + math.min(quiet_ms, LIMIT_MS) do
+    if work > effort * work_max or busy_ms > effort * LIMIT_MS then
+      report.unfinished = describe_unfinished(ms, seen.last, effort)
+      return table.insert(report.warnings, report.unfinished)
+    end
     local step_ms = hurried.policies and HURRIED_STEP_MS or STEP_MS
     local now, repeating = call('replay.run', { ms = step_ms }, report.moves), nil
-    ms = ms + step_ms
+    local is_busy = now.accepted > last.accepted
+    ms, fruitless = ms + step_ms, fruitless + (is_busy and 1 or 0)
+    work = work + now.instructions + (now.plans - last.plans) * VIEW_WORK * (start.regions + report.splits - report.merges)
+    output:add(call 'replay.printed', ms / 1000)
     for _, change in ipairs(now.changes) do
       repeats[change.region] = count(report, seen, change)
-      changed_ms, repeating = ms, repeats[change.region] > REPEATS_MAX and change.region or repeating
-      seen.all = seen.all + 1
+      fruitless, repeating = 0, repeats[change.region] > REPEATS_MAX and change.region or repeating
+      seen.all, seen.last = seen.all + 1, change
+      if change.kind == 'split' and change.bytes >= REAL_BYTES then work_max = work_max + WORK_PER_REGION end
     end
     if seen.all >= CHANGES_IN_FULL and (not splits or report.splits >= splits + REGIONS_PER_PACE) then
       splits = report.splits
       hurry(call, hurried)
     end
-    local paused, is_busy = now.paused[1], now.accepted > last.accepted
+    local paused = now.paused[1]
     if paused and (repeats[paused.id] or 0) < 2 then paused, busy_ms = nil, math.max(busy_ms, ms) end
     if now.failed > 0 then return add_problem(report, 'plan_fails', 'a plan fails: %s', tostring(forecast.plan_error(call))) end
-    if paused or repeating or is_busy and (ms > LIMIT_MS or ms > changed_ms + quiet_ms + STALLED_MS) then
+    if paused or repeating or fruitless > FRUITLESS_MAX then
       local fight = paused and ('region %s: %s'):format(tostring(paused.id), paused.why) or last_changes(call, repeating)
       return add_problem(report, 'never_rests', 'never comes to rest: %s', fight)
     end
@@ -195,13 +227,14 @@ local function run_to_rest(call, report, quiet_ms, busy_ms)
   report.at_rest = true
 end
 
+--- Before the cluster is at rest, a rule that is not met yet may still be met later.
 ---@param call kv.ReplayCall
 ---@param report kv.Forecast
 local function check_rules(call, report)
   local answer = call 'policy.rules'
   if answer.held then add_problem(report, 'rule', 'the rules do not come into force: %s', answer.held) end
   for _, rule in ipairs(answer.rules) do
-    if rule.problem or rule.regions > rule.forced then
+    if rule.problem or report.at_rest and rule.regions > rule.forced then
       local why = rule.problem or ('it stays broken for %s, such as region %s%s'):format(regions(rule.regions), tostring(rule.example),
         rule.member and ' in ' .. rule.member or '')
       add_problem(report, 'rule', 'rule %s cannot be met: %s', rule.name, why)
@@ -209,7 +242,7 @@ local function check_rules(call, report)
       table.insert(report.warnings, ('rule %s is overridden for %s: `region release` ends that'):format(rule.name, regions(rule.forced)))
     elseif rule.prefers_none then
       table.insert(report.warnings, ('rule %s: %s gives no allowed store a score above 0'):format(rule.name, rule.prefers_none))
-    elseif rule.unmet then
+    elseif rule.unmet and report.at_rest then
       table.insert(report.warnings, ('rule %s is not met: %s'):format(rule.name, rule.unmet))
     end
     if rule.members == 0 then table.insert(report.notes, ('rule %s: no namespace matches %s yet'):format(rule.name, rule.scope)) end
@@ -235,7 +268,6 @@ end
 ---@param report kv.Forecast
 ---@param leaderless integer  regions that were reported already
 local function check_rest(call, report, leaderless)
-  check_rules(call, report)
   local check = call 'region.check'
   if check.problem_count > leaderless then
     local first = check.problems[1]
@@ -284,7 +316,7 @@ function forecast.run(call, what_if)
   local scripts, before = call 'policy.list', list_stores(call)
   ---@type kv.Forecast
   local report = { ok = false, at_rest = false, moves = 0, bytes = 0, transfers = 0, splits = 0, merges = 0, reasons = {}, stores = {},
-    problems = {}, warnings = { scripts.warning }, notes = {}, survives = {}, lowered = {}, harms = {} }
+    problems = {}, warnings = { scripts.warning }, notes = {}, survives = {}, lowered = {}, harms = {}, printed = {} }
   local survived = call('policy.rules', { by_key = true }).by_key
   local quiet_ms, down_ms = replay.delays(scripts.policies)
   assume(call, what_if, before, down_ms)
@@ -293,12 +325,13 @@ function forecast.run(call, what_if)
     add_problem(report, 'majority', 'no majority is left for %d of %s%s: only `flotilla recover` would make them serve again',
       start.leaderless, regions(start.regions), start.has_pd_leader and '' or ', and without region 1 no other is repaired')
   end
-  if start.has_pd_leader then run_to_rest(call, report, quiet_ms, start.cooldown_ms) end
-  if report.at_rest then
-    check_rest(call, report, start.leaderless)
+  if start.has_pd_leader then run_to_rest(call, report, quiet_ms, start, what_if.effort or 1) end
+  if report.at_rest or report.unfinished then
+    check_rules(call, report)
+    if report.at_rest then check_rest(call, report, start.leaderless) end
     local answer = call('policy.rules', { by_key = true })
-    report.survives, report.lowered = survival.by_scope(answer), survival.lowered(survived, answer.by_key)
-    for _, text in ipairs(report.lowered) do table.insert(report.warnings, text) end
+    report.survives, report.lowered = report.at_rest and survival.by_scope(answer) or {}, survival.lowered(survived, answer.by_key)
+    for _, text in ipairs(report.lowered) do table.insert(report.warnings, (report.at_rest and '' or 'so far, ') .. text) end
   end
   check_guards(call, report)
   table.sort(report.reasons, function(a, b) return a.moves > b.moves or a.moves == b.moves and a.example < b.example end)

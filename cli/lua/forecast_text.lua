@@ -39,6 +39,7 @@ local function summary(report)
   for _, kind in ipairs { { report.transfers, 'leader transfer' }, { report.splits, 'split' }, { report.merges, 'merge' } } do
     parts[#parts + 1] = kind[1] > 0 and counted(kind[1], kind[2]) or nil
   end
+  if not parts[1] and report.unfinished then return 'Nothing has moved so far.\n' end
   if not parts[1] then return report.replay and 'Nothing would move at the present load.\n' or 'Nothing would move.\n' end
   local text = wrap('', (report.at_rest and 'Comes to rest after ' or 'The preview stops after ') .. table.concat(parts, ', ') .. '.')
   local left = report.moves
@@ -179,6 +180,7 @@ return function(report)
   local parts = { summary(report), table_of(stores), report.latencies[1] and latency_table(report.latencies) }
   parts[#parts + 1] = report.quotas and report.quotas[1] and quota_table(report.quotas)
   parts[#parts + 1] = report.replay and replay_text(report.replay)
+  parts[#parts + 1] = report.printed[1] and 'The policy has printed:\n' .. table.concat(report.printed, '\n') .. '\n'
   parts[#parts + 1] = notes[1] and table.concat(notes)
   return table.concat(parts, '\n')
 end

@@ -101,7 +101,7 @@ local function confirm(new, given)
     cli.note('\n' .. preview.text(report) .. '\n')
     is_sound, lowers = report.ok, report.lowered[1] ~= nil
     if given.strict and guard_report.refuses(report.harms) then cli.fail(cli.NO, HARM, 'pushed') end
-    if given.strict and not report.at_rest then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'pushed') end
+    if given.strict and not report.at_rest and not report.unfinished then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'pushed') end
   end
   if lowers and given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'pushed') end
   if given.yes then return end
@@ -142,7 +142,8 @@ local function confirm_survival(given, candidate, question, done)
   if given.no_preview and not given.strict then return end
   local function preview() return require('preview').run(candidate()) end
   local report = given.strict and preview() or cli.quietly(preview)
-  if given.strict and not report.at_rest then cli.fail(cli.NO, UNKNOWN_SURVIVAL, done) end
+  if given.strict and not report.at_rest and not report.unfinished then cli.fail(cli.NO, UNKNOWN_SURVIVAL, done) end
+  if report and report.unfinished then cli.warn('%s', report.unfinished) end
   for _, text in ipairs(report and report.harms or {}) do cli.warn('%s', text) end
   if given.strict and guard_report.refuses(report.harms) then cli.fail(cli.NO, HARM, done) end
   if not (report and report.lowered[1]) then return end

@@ -14,6 +14,7 @@ local replay = require 'lib.replay'
 local preview = { text = require 'forecast_text' }
 
 local HOUR_MS = 3600000
+local EFFORT_MAX = 100000
 -- A brief replay ends within ten seconds, with its download. It takes as many of the last hours as are likely to fit.
 local BRIEF = { real_ms = 8500, fetch_ms = 4000, least_ms = 300000, most_ms = 6 * HOUR_MS, region_hours = 2000, regions_max = 10000 }
 
@@ -25,6 +26,7 @@ local BRIEF = { real_ms = 8500, fetch_ms = 4000, least_ms = 300000, most_ms = 6 
 ---@field drain? string[]
 ---@field add? string[]
 ---@field from? string
+---@field effort? number
 ---@field request? { name: string, arguments: table } as if an administrator had sent it
 ---@field replay? number|'brief' also plays so many ms of the recorded load
 
@@ -65,7 +67,7 @@ end
 ---@param candidate kv.Candidate
 ---@return kv.WhatIf
 local function what_if_of(candidate)
-  local what_if = { lose = {}, drain = {}, add = {} }
+  local what_if = { lose = {}, drain = {}, add = {}, effort = candidate.effort }
   for _, option in ipairs { 'lose', 'drain' } do
     for _, text in ipairs(candidate[option] or {}) do
       for part in (text .. ','):gmatch(text:find '=' and '(.*),' or '(.-),') do find_stores(option, part, what_if[option]) end
@@ -115,6 +117,7 @@ local function compare(report, day, ms, candidate, deadline)
   for _, text in ipairs(run.silences) do
     if not table.concat(report.warnings, '\n'):find(text, 1, true) then table.insert(report.warnings, 'in the replay, ' .. text) end
   end
+  for _, line in ipairs(run.printed) do table.insert(report.printed, 'in the replay, ' .. line) end
   local failure = run.failure and 'in the replay, a plan fails: ' .. run.failure
   if failure and candidate.replay == 'brief' then -- how far it comes depends on the machine, so only --strict may refuse
     table.insert(report.warnings, failure)
@@ -230,7 +233,7 @@ function preview.show(report)
     cli.print(preview.text(report))
   else
     local fields = 'ok at_rest moves bytes transfers splits merges problems warnings reasons stores survives lowered latencies harms'
-    cli.show(cli.record(fields .. (report.replay and ' replay' or '') .. (report.quotas and ' quotas' or ''), report))
+    cli.show(cli.record(fields .. ' replay quotas printed unfinished', report))
   end
   return report.ok and cli.OK or cli.NO
 end
@@ -245,6 +248,14 @@ local function replay_of(given)
   return cli.duration('replay', --[[ least ]] 60000, --[[ most ]] 24 * HOUR_MS)
 end
 
+---@param text string
+---@return number
+local function effort_of(text)
+  local effort = tonumber(text) or 0
+  if not (effort > 0 and effort <= EFFORT_MAX) then cli.usage('--effort: "%s" is not a factor above 0 and up to %d', text, EFFORT_MAX) end
+  return effort
+end
+
 --- Runs `flotilla policy preview`.
 ---@param given table  its options
 ---@param dir string?
@@ -257,7 +268,7 @@ function preview.command(given, dir)
     given.params[script] = given.params[script] or {}
     given.params[script][name] = parse_value(name, value)
   end
-  given.replay = replay_of(given)
+  given.replay, given.effort = replay_of(given), given.effort and effort_of(given.effort)
   local report = preview.run(given)
   local code = preview.show(report)
   return given.strict and (report.lowered[1] or guard_report.refuses(report.harms)) and cli.NO or code

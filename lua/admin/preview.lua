@@ -23,6 +23,7 @@ FILE must not exist yet; - is the standard output.
       detail = [[
 Runs the scripts in DIR, or else those in force, on a copy of the cluster's state until it comes to rest. Changes
 nothing. Exits with 1 if it finds a problem, such as a rule that cannot be met, or a policy that never comes to rest.
+Its work is limited: if the policy is still busy then, it warns that it has not finished. It shows what the policy prints.
 With DIR or --set, it also replays the last hours of load for both policies, for at most ten seconds.
 
 STORES are ids (3 or 3,4), or labels that a store must all have (zone=b,rack=2). The first four options can be repeated.
@@ -33,6 +34,7 @@ STORES are ids (3 or 3,4), or labels that a store must all have (zone=b,rack=2).
         { name = 'add', argument = 'LABELS', repeats = true, doc = 'as if an empty store with these labels had joined' },
         { name = 'set', argument = 'NAME=VALUE', repeats = true, doc = 'as if this parameter were set' },
         { name = 'replay', argument = 'TIME', doc = 'replay so much of the recorded load, however long it takes: up to 24h, or none' },
+        { name = 'effort', argument = 'FACTOR', doc = 'do up to so many times the usual work before the preview stops unfinished' },
         { name = 'from', argument = 'FILE', doc = 'start from a file of `policy capture`, without a node' },
         { name = 'strict', doc = 'also exit with 1 if keys would survive less than now, or a guard finds harm' },
       },
