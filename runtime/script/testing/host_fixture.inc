@@ -59,15 +59,14 @@ static inline void put_scripts(struct env *env, const char *dir)
     char path[256];
     struct script_sources *s = script_sources_embedded(NULL, (struct bytes){ 0 });
     CHECK_OK(env_mkdir(env, dir, &e), e);
-    static const char *const folders[] = { "lib",        "lib/rules", "lib/verbs",
-                                           "lib/replay", "admin",     "passes",
-                                           "flotilla",   "guards",    "lib/guards" };
-    for (size_t i = 0; i < sizeof folders / sizeof *folders; i++) {
-        snprintf(path, sizeof path, "%s/%s", dir, folders[i]);
-        CHECK_OK(env_mkdir(env, path, &e), e);
-    }
     for (size_t i = 0; i < script_sources_count(s); i++) {
         snprintf(path, sizeof path, "%s/%s", dir, script_sources_name(s, i));
+        for (char *slash = path + strlen(dir); (slash = strchr(slash + 1, '/')) != NULL;) {
+            *slash = '\0';
+            err_t rc = env_mkdir(env, path, &e);
+            CHECK(rc == ERR_OK || rc == ERR_ALREADY_EXISTS);
+            *slash = '/';
+        }
         CHECK_OK(env_write_file(env, path, script_sources_text(s, i), &e), e);
     }
     script_sources_release(s);
