@@ -5,8 +5,8 @@
  *                               <─── result: printed text, and values in the chosen format
  *                               <─── error: message with line number and traceback
  *
- * The node keeps a Lua state for this connection; this program runs no Lua. Ctrl-C cancels the running statement, or
- * discards the line. */
+ * The node keeps a Lua state for this connection. This program runs only the pager and the preview of try()
+ * (lua/console_output.lua). Ctrl-C cancels the running statement, or discards the line. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -19,6 +19,7 @@
 #include "client/console.h"
 #include "editor.h"
 #include "data/input.h"
+#include "primitives.h"
 #include "text.h"
 
 /* Default timeout of a call. It is practically infinite, because the node itself limits how long a statement runs. */
@@ -28,7 +29,7 @@ enum { LINE_MAX_BYTES = 1 << 20 }; /* the node refuses statements with more byte
 struct console {
     struct cli *cli;
     const char *format;
-    bool timing;
+    bool timing, pages;
     struct buf statement; /* the lines of a statement that is not complete yet */
     volatile sig_atomic_t *interrupted;
 };
@@ -67,6 +68,27 @@ static int evaluate(struct console *c, const char *format, struct flotilla_outpu
                                  c->interrupted, ret, error);
 }
 
+/* Prints the output of a statement. If the statement has called try(), the last warning asks for a preview
+ * (lua/lib/console/try.lua). It is removed, and the result is the exit code of the preview. */
+static int show_output(struct console *c, struct flotilla_output *output)
+{
+    char *tries = strstr(output->warnings, "warning: try() needs ");
+    if (tries != NULL) {
+        *tries = '\0';
+    } else if (!c->pages) {
+        print_text(c->cli->out, output->text, output->len);
+        return CLI_OK;
+    }
+    struct value request = { .kind = VALUE_MAP };
+    value_put_bytes(value_set(&request, "console_output"), bytes_from(output->text, output->len));
+    value_set_text(&request, "format", c->format);
+    value_set_bool(&request, "pages", c->pages);
+    value_set_bool(&request, "tries", tries != NULL);
+    int code = cli_ask_lua(c->cli, &request, NULL);
+    value_put_nil(&request);
+    return code;
+}
+
 /* Runs the statement in c->statement, prints its result, and sets `*code` to the exit code for it. Clears c->statement
  * unless the result is INCOMPLETE. */
 static enum outcome run_statement(struct console *c, int *code)
@@ -84,15 +106,13 @@ static enum outcome run_statement(struct console *c, int *code)
         flotilla_free(output.text);
         rc = evaluate(c, c->format, &output, &error);
     }
+    *code = show_output(c, &output);
     *c->interrupted = 0; /* a Ctrl-C during the statement must not end the next one */
-    *code = CLI_OK;
     enum outcome outcome = DONE;
     if (rc == FLOTILLA_OK && output.incomplete) {
         flotilla_free(output.text);
         return INCOMPLETE;
     }
-    if (output.text != NULL)
-        print_text(cli->out, output.text, output.len);
     fflush(cli->out);
     print_text(cli->err, output.warnings, strlen(output.warnings));
     /* DEADLINE_EXCEEDED has two causes. Either the statement has reached its time limit on the node, and the session
@@ -103,7 +123,7 @@ static enum outcome run_statement(struct console *c, int *code)
         (rc == FLOTILLA_DEADLINE_EXCEEDED && !answered)) {
         *code = cli_error(cli, &error);
         outcome = LOST;
-    } else if (rc == FLOTILLA_CANCELLED) {
+    } else if (rc == FLOTILLA_CANCELLED || *code == CLI_INTERRUPTED) {
         fprintf(cli->err, "cancelled\n");
         *code = CLI_INTERRUPTED;
         outcome = FAILED;
@@ -132,6 +152,7 @@ static void colon_help(struct console *c)
           "  help                what the node offers here\n"
           "  :format FORMAT      show values as table, lua or json\n"
           "  :timing             show how long statements take: on and off\n"
+          "  :pager              show long output with $PAGER: off and on\n"
           "  :help               this\n"
           "  :quit               leave (or exit, or Ctrl-D)\n"
           "TAB completes. An unfinished statement goes on in the next line.\n"
@@ -144,6 +165,7 @@ static void colon_format(struct console *c, const char *argument)
     for (size_t i = 0; i < 3; i++)
         if (strcmp(argument, formats[i]) == 0) {
             c->format = formats[i];
+            c->cli->format = (enum cli_format)i;
             return;
         }
     fprintf(c->cli->err, "the format is %s; :format takes table, lua or json\n", c->format);
@@ -152,7 +174,7 @@ static void colon_format(struct console *c, const char *argument)
 /* Runs a line that begins with a colon, such as ":help". Returns true if the console has to end. */
 static bool run_colon_command(struct console *c, const char *line)
 {
-    static const char *const names[] = { "format", "timing", "help", "quit" };
+    static const char *const names[] = { "format", "timing", "pager", "help", "quit" };
     char name[16] = "", argument[16] = "";
     sscanf(line, ": %15s %15s", name, argument);
     if (strcmp(name, "q") == 0 || strcmp(name, "quit") == 0)
@@ -163,8 +185,10 @@ static bool run_colon_command(struct console *c, const char *line)
         colon_format(c, argument);
     else if (strcmp(name, "timing") == 0)
         fprintf(c->cli->out, "timing is %s\n", (c->timing = !c->timing) ? "on" : "off");
+    else if (strcmp(name, "pager") == 0)
+        fprintf(c->cli->out, "the pager is %s\n", (c->pages = !c->pages) ? "on" : "off");
     else {
-        const char *meant = nearest(name, names, 4);
+        const char *meant = nearest(name, names, sizeof names / sizeof *names);
         fprintf(c->cli->err, "there is no :%s; %s%s\n", name,
                 meant != NULL ? "did you mean :" : "see :help", meant != NULL ? meant : "");
     }
@@ -273,6 +297,7 @@ static int interact(struct console *c)
                 server.identity, (unsigned long long)server.node_id);
     const char *line = "";
     int code;
+    c->pages = true; /* only at the prompt: a script must not wait for a key */
     for (;;) {
         enum editor_event event =
             editor_read(ed, c->statement.len > 0 ? "     ...> " : "flotilla> ", &line);
@@ -468,13 +493,14 @@ const struct cli_command cli_console_commands[] = {
       .summary = "open a Lua prompt on the running node",
       .detail =
           "Statements run on the node, in a Lua sandbox with limits for time and memory. They can read keys, regions, metrics and\n"
-          "policies, and run admin verbs; help lists what there is. Without a terminal, statements are read from standard\n"
-          "input, and the first error ends the command with 1.\n"
+          "policies, try a rule, and run admin verbs; help lists what there is. At the prompt, long output goes to $PAGER.\n"
+          "Without a terminal, statements are read from standard input, and the first error ends the command with 1.\n"
           "With --certs the console uses the node's port, and has the rights of your user, who needs the right operate. Without,\n"
           "it uses the node's Unix socket, and may do everything.\n",
       .examples = "flotilla console\n"
                   "flotilla console --eval 'status()'\n"
                   "flotilla console --eval 'plan()' -o json\n"
+                  "flotilla console --eval \"try{ scope = { prefix = 'eu/' }, voters = 5 }\"\n"
                   "flotilla console < statements.lua\n"
                   "flotilla --certs anna -e 10.0.0.1:7700 console\n",
       .options = options_of_console,

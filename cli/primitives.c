@@ -13,6 +13,7 @@
 #include "base/nearest.h"
 #include "base/units.h"
 #include "base/utf8.h"
+#include "client/console.h"
 #include "local_node.h"
 #include "new_file.h"
 #include "node/command.h"
@@ -189,6 +190,20 @@ PRIMITIVE(call)
         value_put_copy(ret, answer);
     value_free(answer);
     return code;
+}
+
+/* Runs a statement in the session of `flotilla console`, and returns its value as JSON text. */
+PRIMITIVE(evaluate)
+{
+    struct flotilla_output output;
+    struct flotilla_error error;
+    int rc = flotilla_console_eval(r->cli->db, field(r, in, "text"), "json", /* width */ 0,
+                                   /* budget_ms */ 0, r->interrupted, &output, &error);
+    value_put_bytes(ret, bytes_from(output.text, output.len));
+    flotilla_free(output.text);
+    if (rc == FLOTILLA_CANCELLED)
+        return CLI_INTERRUPTED;
+    return rc == FLOTILLA_OK ? CLI_OK : cli_fail(r->cli, CLI_FAILED, "%s", error.message);
 }
 
 /* The result is the id; nil if there is no such namespace. */
@@ -584,6 +599,8 @@ PRIMITIVE(call_replay)
         fprintf(r->cli->err, "\r\x1b[K%s", field(r, in, "status"));
     if (value_get(in, "name") == NULL)
         return CLI_OK;
+    if (r->interrupted != NULL && *r->interrupted)
+        return CLI_INTERRUPTED;
     err_t rc =
         sim_replay_call(r->replay, field(r, in, "name"), value_get(in, "arguments"), ret, &e);
     return rc == ERR_OK ? CLI_OK : cli_fail(r->cli, CLI_NO, "%s", e.msg);
@@ -606,6 +623,7 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
         { "connect", connect_to_node },
         { "connect_early", connect_early },
         { "call", call },
+        { "evaluate", evaluate },
         { "find_namespace", find_namespace },
         { "create_namespace", create_namespace },
         { "login", describe_login },

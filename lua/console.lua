@@ -1,10 +1,11 @@
--- The functions of the console's prompt, its help, and the completion of words.
+-- The functions of the console's prompt, and what happens before and after a statement.
 --
 -- The functions use host.call to send requests to the node. Only use() can write keys. Admin verbs come from
--- admin.lua.
+-- admin.lua. lib/console/ has the view, try(), the help and the completion of words.
 
 local admin = require 'admin'
 local db = require 'lib.db'
+local help = require 'lib.console.help'
 local key_parts = require 'flotilla.keys'
 local readable_key = require 'lib.readable_key'
 local watch = require 'lib.watch'
@@ -14,38 +15,7 @@ local console_keys = { INF = keys.INF, encode = key_parts.encode, decode = key_p
 
 local console = { api = 1, name = 'console', version = '1.0.0', kind = 'console' }
 
--- The table that help() shows: calls, and what they return. It fits into 80 columns.
-local topics = {
-  { 'status()', 'identity and status of this node' },
-  { 'namespaces()', 'the namespaces' },
-  { 'use(namespace)', 'txn: :transaction, :snapshot, :call' },
-  { 'use(namespace):trace(procedure, ...)', 'shows a call; :dry_run writes nothing' },
-  { 'use(namespace):require(module)', "the app's tables and modules" },
-  { "kv.get(key [, namespace])", 'a raw key' },
-  { "kv.scan{from=, to=, limit=, namespace=}", 'raw keys in order' },
-  { "cas.get(key [, namespace])", 'a versioned key: value and version' },
-  { "cas.scan{from=, to=, limit=, namespace=}", 'versioned keys in order' },
-  { 'keys.encode(...), keys.decode(key)', 'keys of parts; also range, head, text' },
-  { 'assertions.find(subject [, namespace])', 'signed assertions, newest first' },
-  { 'assertions.find{subject=, predicate=}', 'also namespace/at/oldest_first/limit' },
-  { 'assertions.show(n)', 'details of row n of the last find' },
-  { 'assertions.append(json)', 'submits output of assert sign -o json' },
-  { 'watch{namespace=, prefix=, mark=}', 'changes: w:next([ms]), w:mark()' },
-  { 'watch{from=, to=}, watch{key=}', 'also previous/every_change' },
-  { 'stores()', 'the stores of the cluster' },
-  { 'store(id)', 'one store' },
-  { 'region([id])', 'a region with its live statistics' },
-  { 'regions([after])', 'the regions, after a start key' },
-  { 'why(id)', 'why a region is where it is' },
-  { "metrics([prefix])", 'the metrics' },
-  { 'policies()', 'the scripts that run, by digest' },
-  { 'decisions([limit])', 'what was moved lately, and why' },
-  { 'plan()', "the placement driver's last decision" },
-  { 'proposals()', 'its proposals: reasons and verdicts' },
-  { 'tso([count])', 'timestamps of the oracle' },
-  { 'admin.<verb>(...)', 'such as admin.store.drain(2)' },
-  { 'help [topic]', 'topic: admin, store, store.set, ...' },
-}
+local SCAN_FIELDS = { prefix = 'string', from = 'string', to = 'string', limit = 'number', namespace = 'string' }
 
 -- Returns the functions get() and scan() for raw keys (family 'kv') or versioned keys ('cas').
 local function reader(host, family)
@@ -54,8 +24,9 @@ local function reader(host, family)
     scan = function(range)
       if type(range) == 'string' then range = { from = range } end
       range = range or {}
+      host.check_fields(family .. '.scan', range, SCAN_FIELDS)
       return host.call(family .. '.scan', {
-        from = range.from, to = range.to, limit = range.limit, namespace = range.namespace,
+        prefix = range.prefix, from = range.from, to = range.to, limit = range.limit, namespace = range.namespace,
       })
     end,
   }
@@ -101,16 +72,17 @@ local function regions(host, after)
   return rows
 end
 
----Returns how a verb is called, such as admin.store.remove(id [, force]).
----@param verb table
----@return string
-local function usage(verb)
-  local text = ''
-  for i, option in ipairs(verb.args) do
-    local word = (i > 1 and ', ' or '') .. option.name
-    text = text .. (option.required and word or (i > 1 and ' [' or '[') .. word .. ']')
+-- Prints why a key or a region is where it is. Digits alone are the id of a region.
+local function why(host, subject, namespace)
+  if subject == nil or type(subject) == 'table' and not tostring(subject):find '^%d+$' then
+    error("why takes a key or a region's id: why 'eu/anna', why('anna', 'NAMESPACE'), why(7)", 0)
   end
-  return ('admin.%s(%s)'):format(verb.name, text)
+  local id = subject
+  if namespace or type(subject) == 'string' and not subject:find '^%d+$' then
+    id = admin.call('region.find', { key = subject, namespace = namespace }, host).id
+    print(('The key is in region %s.'):format(tostring(id)))
+  end
+  print(admin.call('region.why', { id = id, text = true }, host))
 end
 
 ---Returns the arguments of a call by name. They are given in the order of the verb, or in one table, or as a mix:
@@ -124,7 +96,7 @@ local function by_name(verb, ...)
     if not (first and first.type == 'table') or given[1][first.name] then given = given[1] end
   end
   for key, value in pairs(given) do
-    if type(key) == 'number' and not verb.args[key] then error('too many arguments: ' .. usage(verb), 0) end
+    if type(key) == 'number' and not verb.args[key] then error('too many arguments: ' .. help.usage(verb), 0) end
     named[type(key) == 'number' and verb.args[key].name or key] = value
   end
   return named
@@ -150,46 +122,15 @@ local function verbs(host)
   return tree
 end
 
--- Returns the help for a topic: 'admin', a verb, or the first word of some calls or verbs, such as 'kv' or 'store'.
--- Without a topic: all calls.
-local function help(topic)
-  if topic ~= nil and type(topic) ~= 'string' then error("the topic is a text, as in help 'store.drain'", 0) end
-  topic = topic and topic:gsub('^admin%.', '')
-  local rows = {}
-  for _, entry in ipairs(topics) do
-    if not topic or entry[1]:match '^%w+' == topic or entry[1]:match '^[%w.]+' == topic then
-      rows[#rows + 1] = { call = entry[1], doc = entry[2] }
-    end
-  end
-  for _, verb in ipairs(topic and admin.verbs or {}) do
-    if verb.name == topic or verb.alias == topic then
-      local described = admin.help(topic)
-      described.call, described.example = usage(verb), nil -- the example is for the command line
-      return described
-    end
-    if topic == 'admin' or verb.name:match '^[^.]+' == topic then rows[#rows + 1] = { call = usage(verb), doc = verb.doc } end
-  end
-  return #rows > 0 and rows or admin.help(topic)
-end
-
--- Wraps `host` so that its errors have only the node's message, without "file:line:". Lua prefixes an error of
--- host.call with the file and line of its caller. The wrapper calls it through pcall, which has neither.
-local function without_positions(host)
-  return {
-    call = function(name, arguments)
-      local ok, result = pcall(host.call, name, arguments)
-      if not ok then error(result, 0) end
-      return result
-    end,
-  }
-end
-
 -- The globals that console.globals() has made. A user may have replaced some since.
 local shipped = {}
+local host, policy_view, tries ---@type ConsoleHost, ConsoleView, ConsoleTry
 
 -- Returns the globals that a console session has in addition to the standard ones of the Lua sandbox.
 function console.globals(node)
-  local host = without_positions(node)
+  local builtins = {}
+  host = require 'lib.console.host'(node)
+  policy_view, tries = require 'lib.console.view'(host), require 'lib.console.try'(builtins)
   shipped = {
     status = function() return host.call('status') end,
     namespaces = function() return host.call('namespace.list') end,
@@ -203,7 +144,9 @@ function console.globals(node)
     store = function(id) return admin.call('store.show', { id = id }, host) end,
     region = function(id) return host.call('region.show', { id = id }) end,
     regions = function(after) return regions(host, after) end,
-    why = function(id) print(admin.call('region.why', { id = id, text = true }, host)) end,
+    why = function(subject, namespace) why(host, subject, namespace) end,
+    view = policy_view.view,
+    try = tries.try,
     metrics = function(prefix) return host.call('metrics', { prefix = prefix }) end,
     policies = function() return host.call('policy.list') end,
     decisions = function(limit) return admin.call('policy.decisions', { limit = limit }, host) end,
@@ -211,18 +154,24 @@ function console.globals(node)
     proposals = function() return host.call('plan.last').proposals end,
     tso = function(count) return host.call('tso', { count = count }) end,
     admin = verbs(host),
-    help = help,
+    help = help.show,
+    -- for statements that lib/console/typed.lua has rewritten, and for those of cli/lua/console_try.lua
+    _console = { typed = tries.typed, tried_file = tries.tried_file,
+      call = function(verb, given) return admin.call(verb, given, host) end },
   }
+  for _, globals in ipairs { _G, shipped } do
+    for name, value in pairs(globals) do builtins[name] = value end
+  end
   return shipped
 end
 
 --- Gives an open session the verbs of the scripts that are in force now. Its variables stay.
----@param node kv.Host
+---@param _ kv.Host
 ---@param globals table  of the session
-function console.reload(node, globals)
+function console.reload(_, globals)
   local old = shipped.admin
   admin = require 'admin'
-  shipped.admin = verbs(without_positions(node))
+  shipped.admin = verbs(host)
   if rawequal(rawget(globals, 'admin'), old) then globals.admin = shipped.admin end
 end
 
@@ -257,57 +206,44 @@ function console.expand(text, globals)
   if not first then return text end
   local is_shipped = shipped[first] ~= nil and rawget(globals, first) == shipped[first]
   if is_shipped and rest == '' and type(shipped[first]) == 'function' then return first .. '()' end
-  if is_shipped and rawget(globals, 'help') == help then
+  if is_shipped and rawget(globals, 'help') == help.show and first ~= 'view' then
     if first == 'help' and rest:match '^%s+%a[%w_. ]*$' then
       return ('help %q'):format((rest:match '%a.*':gsub(' +', '.')))
     end
     if rest == '' or (first == 'admin' and rest:match '^%.[%w_.]*%w$') then return ('help %q'):format(first .. rest) end
   end
-  if is_shipped then check_path(first, rest:match '^(%.[%w_.]+)%s*[({]' or '') end
+  if is_shipped and first ~= 'view' then check_path(first, rest:match '^(%.[%w_.]+)%s*[({]' or '') end
   if is_shipped and rest:match '^ +%d+$' then error(('the console takes Lua: %s(%s)'):format(first, rest:match '%d+'), 0) end
+  if is_shipped and first == 'why' and rest:match '^ +[%w_][^%s(){}\'"]*$' then
+    error(("the console takes Lua: why '%s'"):format(rest:match '%S+'), 0)
+  end
   local noun, action = text:gsub('^%s*flotilla ', ''):match '^%s*(%a+) +([%a-]+)'
   for _, verb in ipairs(noun and admin.verbs or {}) do
-    if verb.name == noun .. '.' .. action:gsub('-', '_') then error('the console takes Lua: ' .. usage(verb), 0) end
+    if verb.name == noun .. '.' .. action:gsub('-', '_') then error('the console takes Lua: ' .. help.usage(verb), 0) end
   end
   return text
 end
 
-local keywords = {
-  'and', 'break', 'do', 'else', 'elseif', 'end', 'false', 'for', 'function', 'if', 'in', 'local', 'nil', 'not', 'or',
-  'repeat', 'return', 'then', 'true', 'until', 'while',
-}
-
--- Adds to `words` the names in the table `scope` that begin with `prefix`. A '(' follows the name of a function.
--- `keys` extends a library of the sandbox, and those are not offered.
-local function complete_names(scope, prefix, words)
-  for name, value in pairs(scope) do
-    local fits = type(name) == 'string' and name:sub(1, #prefix) == prefix and name:match('^[%a_][%w_]*$')
-    if fits and value ~= console_keys then words[#words + 1] = name .. (type(value) == 'function' and '(' or '') end
-  end
+--- Begins a statement, and returns the text to run.
+---@param text string  valid Lua
+---@return string
+function console.prepare(text)
+  host.take_warnings() -- of a statement that has failed
+  policy_view.forget()
+  return tries.prepare(text)
 end
 
--- If the line ends inside admin.<verb>{...}, adds to `words` the arguments of the verb that begin with `prefix`.
-local function complete_arguments(line, prefix, words)
-  local name = line:match('admin%.([%w_.]+)%s*%(?%s*{[^{}]*$')
-  for _, verb in ipairs(admin.verbs) do
-    if name and (verb.name == name or verb.alias == name) then
-      for _, option in ipairs(verb.args) do
-        if option.name:sub(1, #prefix) == prefix then words[#words + 1] = option.name .. ' = ' end
-      end
-    end
-  end
+--- Ends a statement that has raised no error. Takes its values, and returns those to show.
+function console.finish(...)
+  local values = { ... }
+  for i = 1, select('#', ...) do values[i] = policy_view.shown(values[i]) end
+  return unpack(values, 1, select('#', ...))
 end
 
--- If the line ends inside help '...', adds to `words` the verbs that begin with the text after the quote. Returns the
--- offset of this text in the line, or nil if the line does not end inside help '...'.
-local function complete_help_topic(line, words)
-  local prefix = line:match("help%s*%(?%s*['\"]([%w_.]*)$")
-  if not prefix then return nil end
-  for _, verb in ipairs(admin.verbs) do
-    if verb.name:sub(1, #prefix) == prefix then words[#words + 1] = verb.name end
-  end
-  return #line - #prefix
-end
+--- Returns the warnings of a statement that has ended, one in each line.
+---@param found string  by the node
+---@return string
+function console.warnings(found) return tries.warnings(host.take_warnings() .. found) end
 
 --- Completes the last word of a line.
 ---@param line string     up to the cursor
@@ -315,25 +251,10 @@ end
 ---@return integer start  offset at which the last word begins
 ---@return string[] words the possible completions
 function console.complete(line, globals)
-  local words = {}
-  local start = complete_help_topic(line, words)
-  if start then return start, words end
-  -- for `x = kv.ge` the path is 'kv' and the prefix 'ge'; without a dot there is only a prefix
-  local path, prefix = line:match('([%a_][%w_.]*)[.:]([%w_]*)$')
-  prefix = prefix or line:match('[%w_]*$')
-  local scope = globals
-  for name in (path or ''):gmatch('[^.]+') do
-    scope = type(scope) == 'table' and rawget(scope, name) or nil
-  end
-  if type(scope) == 'table' then complete_names(scope, prefix, words) end
-  if not path then
-    complete_arguments(line, prefix, words)
-    for _, word in ipairs(keywords) do
-      if prefix ~= '' and word:sub(1, #prefix) == prefix then words[#words + 1] = word end
-    end
-  end
-  table.sort(words)
-  return #line - #prefix, words
+  return require 'lib.console.complete'(line, globals, {
+    hidden = { [console_keys] = true, [shipped._console] = true }, -- `keys` extends a library of the sandbox, and those are not offered
+    scan_fields = SCAN_FIELDS, view = policy_view,
+  })
 end
 
 return console

@@ -25,10 +25,11 @@ local function use_repository(request)
 end
 
 --- Called by cli/primitives.c.
----@param line { words: string[], wants_help: boolean, repository: string?, thread: string? }  `thread` names a module
+---@param line { words: string[], wants_help: boolean, repository: string?, thread: string? }|kv.ConsoleOutput  `thread` names a module
 ---@return integer|table exit_code
 function main.run(line)
   if line.repository then return use_repository(line) end
+  if line.console_output then return { code = cli.attempt(require 'console_output', line) } end
   if line.thread then return { code = cli.attempt(require(line.thread).run_thread, line) } end
   return cli.attempt(dispatch, line.words, line.wants_help)
 end

@@ -6,6 +6,18 @@ local scan = {}
 
 local ROWS_DEFAULT, ROWS_MAX = 100, 1000
 
+--- Replaces `prefix` by bounds. With `from` or `to`, keys must have the prefix and lie within these bounds.
+---@param arguments table
+local function apply_prefix(arguments)
+  local prefix, from, to = arguments.prefix, arguments.from, arguments.to
+  if type(prefix) ~= 'string' then return end
+  local head, last = prefix:match '^(.*)([^\255])\255*$'
+  local prefix_end = head and head .. string.char(last:byte() + 1)
+  if type(from) ~= 'string' or from < prefix then arguments.from = prefix end
+  if prefix_end and (type(to) ~= 'string' or to == '' or to > prefix_end) then arguments.to = prefix_end end
+  arguments.prefix = nil
+end
+
 --- Returns a function like `call` that answers a scan with the rows of all regions.
 ---@param call fun(name: string, arguments: table?): any
 ---@return fun(name: string, arguments: table?): any
@@ -15,6 +27,7 @@ function scan.with_pages(call)
     if not is_scan then return call(name, given) end -- a tail call: its error names the line of the caller
     local rows, arguments = {}, {}
     for field, value in pairs(given or {}) do arguments[field] = value end
+    apply_prefix(arguments)
     local limit = type(arguments.limit) == 'number' and math.min(arguments.limit, ROWS_MAX) or ROWS_DEFAULT
     repeat
       local ok, page = pcall(call, name, arguments)

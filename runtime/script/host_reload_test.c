@@ -148,6 +148,8 @@ static size_t put_embedded(const struct fixture *f, const char *folder)
     make_folder(f, "lua/guards");
     make_folder(f, "lua/lib/guards");
     make_folder(f, "lua/lib/replay");
+    make_folder(f, "lua/lib/quotas");
+    make_folder(f, "lua/lib/console");
     for (; script_embedded(count, &name, &text); count++) {
         char path[128], copy[65536];
         snprintf(path, sizeof path, "%s/%s", folder, name);

@@ -200,6 +200,7 @@ else
     sed -i 's/$/\r/' "$tmp/state/flotilla/history" # CRLF line ends, as a Windows editor saves them
     run 0 tests/clients/console.exp "$f" "$socket" again
     run 0 tests/clients/console_history.exp "$f" "$socket"
+    run 0 tests/clients/console_pager.exp "$f" "$socket"
     has_terminal=1
 fi
 

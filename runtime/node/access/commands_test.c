@@ -139,6 +139,7 @@ static const struct {
     { "assertion.append", "aw" },
     { "rights", "awrpoyub" },
     { "region.why", "aoy" },
+    { "policy.view", "ay" },
     { "policy.capture", "ay" },
     { "policy.history", "aoy" },
     { "policy.revision", "ayb" },

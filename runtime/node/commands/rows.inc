@@ -89,6 +89,7 @@ COMMAND("catalog.show",       ON_PD,            answer,   node_cluster_catalog, 
 
 /* policies */
 COMMAND("policy.decisions",   ON_PD,            answer,   node_cluster_decisions,       INSIGHT,   NEVER,       AGAIN)
+COMMAND("policy.view",        ON_PD,            start,    node_policy_view,             POLICY,    NEVER,       AGAIN)
 COMMAND("policy.rules",       ON_PD,            answer,   node_cluster_rules,           INSIGHT,   NEVER,       AGAIN)
 COMMAND("policy.pause",       ON_PD,            answer,   node_cluster_pause,           OPERATE,   ALWAYS,      ONCE)
 COMMAND("policy.resume",      ON_PD,            answer,   node_cluster_resume,          OPERATE,   ALWAYS,      ONCE)

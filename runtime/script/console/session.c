@@ -100,35 +100,58 @@ static bool is_incomplete(lua_State *L)
            memcmp(text + len - (sizeof eof - 1), eof, sizeof eof - 1) == 0;
 }
 
-/* Pushes the statement as Lua. expand() of console.lua, if it has one, translates shorthands such as `help`. */
-static struct bytes push_statement(lua_State *L, struct bytes text)
+/* Replaces the `count` values on top of the stack by the results of a function of console.lua. A user's earlier copy
+ * may lack the function: then the values stay. */
+static void pass_through(lua_State *L, const char *function, int count)
 {
-    size_t len;
+    luaL_checkstack(L, 2, "values");
     lua_getfield(L, LUA_REGISTRYINDEX, "script.console");
-    lua_getfield(L, -1, "expand");
-    bool expands = lua_isfunction(L, -1);
-    lua_pushlstring(L, text.len > 0 ? (const char *)text.data : "", text.len);
-    if (expands && text.len <= SHORTHAND_MAX) {
-        lua_pushvalue(L, LUA_GLOBALSINDEX);
-        lua_call(L, 2, 1);
-    }
-    const char *statement = luaL_checklstring(L, lua_gettop(L), &len);
-    return bytes_from(statement, len);
+    lua_getfield(L, -1, function);
+    lua_remove(L, -2);
+    lua_insert(L, -count - 1);
+    if (lua_isfunction(L, -count - 1))
+        lua_call(L, count, LUA_MULTRET);
+    else
+        lua_remove(L, -count - 1);
 }
 
-/* Runs a statement. Its values are then in script_state.value. */
+static void push_text(lua_State *L, const struct buf *text)
+{
+    lua_pushlstring(L, text->len > 0 ? (const char *)text->data : "", text->len);
+}
+
+static struct bytes check_text(lua_State *L, int index)
+{
+    size_t len;
+    const char *text = luaL_checklstring(L, index, &len);
+    return bytes_from(text, len);
+}
+
+/* Runs a statement. Its values are then in script_state.value. console.lua may translate a shorthand such as `help`
+ * (expand), rewrite a valid statement (prepare), replace its values (finish), and edit its warnings (warnings). */
 static int evaluate(lua_State *L)
 {
     struct session_work *w = lua_touserdata(L, 1);
     lua_settop(L, 0);
-    if (compile(L, push_statement(L, buf_bytes(&w->text))) != 0) {
+    push_text(L, &w->text);
+    if (w->text.len <= SHORTHAND_MAX) {
+        lua_pushvalue(L, LUA_GLOBALSINDEX);
+        pass_through(L, "expand", 2);
+    }
+    if (compile(L, check_text(L, 1)) != 0) {
         w->incomplete = is_incomplete(L);
         return lua_error(L);
     }
+    int as_typed = lua_gettop(L);
+    lua_pushvalue(L, 1);
+    pass_through(L, "prepare", 1);
+    if (lua_rawequal(L, 1, as_typed + 1) || compile(L, check_text(L, as_typed + 1)) != 0)
+        lua_settop(L, as_typed);
     /* leaves only the compiled function on the stack */
     lua_replace(L, 1);
     lua_settop(L, 1);
     lua_call(L, 0, LUA_MULTRET);
+    pass_through(L, "finish", lua_gettop(L));
     int n = lua_gettop(L);
     if (n > 100)
         return luaL_error(L, "%d values: at most 100 are shown, put them into a table", n);
@@ -141,6 +164,11 @@ static int evaluate(lua_State *L)
         lua_rawseti(L, n + 1, i);
     }
     script_marshal_read(L, n + 1, SCRIPT_MARSHAL_LENIENT);
+    script_lint_ids(buf_bytes(&w->text), "console", &w->warnings);
+    push_text(L, &w->warnings);
+    pass_through(L, "warnings", 1);
+    buf_clear(&w->warnings);
+    must_append(&w->warnings, check_text(L, -1));
     return 0;
 }
 
@@ -151,7 +179,7 @@ static int find_words(lua_State *L)
     lua_settop(L, 0);
     lua_getfield(L, LUA_REGISTRYINDEX, "script.console");
     lua_getfield(L, 1, "complete");
-    lua_pushlstring(L, w->text.len > 0 ? (const char *)w->text.data : "", w->text.len);
+    push_text(L, &w->text);
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     lua_call(L, 2, 2);
     /* stack: 1 the module, 2 the offset of the word to complete, 3 the list of completions */
@@ -267,9 +295,8 @@ static err_t append_values(struct session_work *w, struct value *values, struct 
     return ERR_OK;
 }
 
-static void find_warnings(struct session_work *w)
+static void note_locals(struct session_work *w)
 {
-    script_lint_ids(buf_bytes(&w->text), "console", &w->warnings);
     if (w->width > 0 && w->output.len == 0 &&
         bytes_starts_with(buf_bytes(&w->text), BYTES("local ")))
         must_printf(&w->warnings, "note: a local variable ends with its statement; omit "
@@ -307,7 +334,7 @@ static void eval_run(struct script_task *task)
     if (w->rc != ERR_OK)
         append_error(w, s, &e);
     else
-        find_warnings(w);
+        note_locals(w);
     session->caller.stop = NULL;
     w->elapsed_ns = env_now(env) - begin;
 }

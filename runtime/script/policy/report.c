@@ -7,6 +7,7 @@
 #include "host_int.h"
 #include "sandbox/marshal.h"
 #include "sources.h"
+#include "view_objects.h"
 
 enum { MEMORY_BYTES = 16 << 20, QUEUED_MAX = 64, DEADLINE_MS = 30000 };
 
@@ -14,6 +15,7 @@ struct run {
     struct script_task task;
     struct script_report report;
     struct err error;
+    struct view *view; /* NULL: the report has none */
     struct value *result;
     struct value row; /* kept here, because a Lua error may end push_row() */
 };
@@ -45,7 +47,13 @@ static int call_report(lua_State *L)
     lua_pushvalue(L, 1);
     lua_pushcclosure(L, push_row, 1);
     lua_pushcfunction(L, script_marshal_record);
-    lua_call(L, 3, 1);
+    if (r->view != NULL) {
+        script_state_of(L)->view = r->view;
+        script_object_open(L);
+        script_object_push_view(L);
+        lua_getfield(L, LUA_REGISTRYINDEX, "script");
+    }
+    lua_call(L, r->view != NULL ? 5 : 3, 1);
     script_marshal_read(L, lua_gettop(L), SCRIPT_MARSHAL_STRICT);
     return 0;
 }
@@ -69,6 +77,7 @@ static void report_done(struct script_task *task)
     if (r->error.code == ERR_CANCELLED) /* so that the caller asks another node */
         err_set(&r->error, ERR_UNAVAILABLE, "the node is stopping");
     r->report.done(r->report.user, &r->error, r->result);
+    script_view_free(r->view);
     free(r);
 }
 
@@ -87,6 +96,8 @@ void script_report(struct script_host *host, struct script_report report)
 {
     struct run *r = must_malloc(sizeof *r);
     *r = (struct run){ .task = { .run = report_run, .done = report_done }, .report = report };
+    if (report.view != NULL)
+        must(script_view_copy(report.view, &r->view));
     if (host == NULL)
         report_run(&r->task);
     if (host != NULL && prepare_lane(host, &r->error) == ERR_OK)

@@ -13,6 +13,8 @@ struct script_report {
     /* Called once, on the loop thread, perhaps before script_report() returns. It then owns `result`. */
     void (*done)(void *user, const struct err *e, struct value *result);
     void *user;
+    /* May be NULL; it is copied. The function also gets it, and the members of its objects (lua/lib/view_parts.lua). */
+    const struct pd_view *view;
 };
 /* If `host` is NULL, as in a simulation without scripts, the function runs at once. */
 void script_report(struct script_host *host, struct script_report report);

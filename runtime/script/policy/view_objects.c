@@ -533,7 +533,7 @@ static void make_meta(lua_State *L, const char *name, lua_CFunction index_functi
                       const struct field *fields, size_t count, const luaL_Reg *methods)
 {
     luaL_newmetatable(L, name);
-    lua_newtable(L);
+    luaL_findtable(L, LUA_REGISTRYINDEX, name, 0); /* for "script.view": registry.script.view */
     for (size_t i = 0; i < count; i++) {
         lua_pushinteger(L, (lua_Integer)i);
         lua_setfield(L, -2, fields[i].name);
