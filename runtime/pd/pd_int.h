@@ -321,6 +321,8 @@ void pd_guards_note_admin_split(struct pd *pd, uint64_t region);
 /* Returns pd_view.question; takes pd_plan.verdict. */
 const struct value *pd_guards_question(struct pd *pd);
 void pd_guards_obey(struct pd *pd, const struct value *verdict);
+/* Returns true if the revision in force has a trial, and that has not ended. */
+bool pd_guards_is_on_trial(const struct pd *pd);
 
 /* enforce.c: puts the table in `row` in force, if it is new and may replace the present one. Returns true if it did. */
 bool pd_enforce_offer(struct pd *pd, struct bytes row);

@@ -27,6 +27,7 @@ struct pd_directive {
     bool learner;        /* the replica on `to` stays a learner */
     uint64_t created_ms; /* ms of the hybrid logical clock */
     char reason[240];
+    char file[128]; /* of the proposal; not saved */
     /* env_now() when the PD leader last created or loaded the directive, began an operator for it, or tried to continue
      * it. */
     uint64_t last_step;

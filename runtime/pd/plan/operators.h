@@ -24,7 +24,7 @@ struct pd_running_operator {
     struct buf key;
     uint64_t started;        /* env_now() */
     struct pd_origin origin; /* the record of its proposal, which gets the result */
-    char reason[240];
+    char reason[240], file[128];
 };
 struct pd_operators {
     struct list items; /* struct pd_running_operator.node */

@@ -211,6 +211,8 @@ struct pd_proposal {
     uint64_t conf_ver, version;
     struct buf split_key;
     char reason[240];
+    char file[128]; /* the script that wants it, such as "rules/eu.lua"; may be empty */
+    bool boundary;  /* PD_SPLIT: the key is wanted as a boundary, whatever the region's size */
     /* overrides hard rules, and lets a removal leave too few replicas; only an administrator can set this */
     bool forced;
     bool learner; /* PD_MOVE: the new replica stays a learner */

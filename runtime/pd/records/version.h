@@ -69,6 +69,7 @@ enum {
     PD_VERSION_REPOSITORIES = 7, /* a record for each repository of continuous backup */
     PD_VERSION_EARLY_TRIM = 7,   /* batches of region 1 that keep less history */
     PD_VERSION_LATE_IDS = 7,     /* more than 10,000 namespaces, with the dropped ones */
+    PD_VERSION_SET_TRIALS = 7,   /* earlier PD leaders ignore the trial of a parameter */
     PD_VERSION_WRITE_STOP = 7,   /* earlier stores ignore a stop of writes */
     PD_VERSION_TENANTS = 7, /* stores report batches over namespaces, and gateways their load */
 };
