@@ -40,6 +40,7 @@ add_layer(base
     pool.h
     prefetch.h
     prng.h
+    quota.h
     quoted.h
     restore_mark.h
     sha256.h
@@ -79,6 +80,7 @@ add_layer(base
     pb.c
     pool.c
     prng.c
+    quota.c
     quoted.c
     sha256.c
     sign.c
@@ -120,6 +122,7 @@ add_layer(base
     pb_test.c
     pool_test.c
     prng_test.c
+    quota_test.c
     quoted_test.c
     sign_test.c
     slab_test.c

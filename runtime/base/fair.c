@@ -45,7 +45,7 @@ static void close_first_line(struct fair_queue *q)
 static void charge(struct fair_queue *q, struct fair_line *line, uint64_t took)
 {
     heap_remove(&q->lines, &line->used);
-    line->used.due += took;
+    line->used.due += (uint64_t)((double)took / quota_weight(q->weights, line->ns));
     if (heap_push(&q->lines, &line->used) != ERR_OK)
         assert(!"the heap keeps the room of a removed node");
 }

@@ -3,14 +3,15 @@
  *   lines, the least used first     namespace 7, used 3 ms:  item
  *                                   namespace 2, used 9 ms:  item item item ...
  *
- * Work is charged afterwards, with its measured time. A namespace that was idle begins at the use of the one that was
- * served last, so it saves nothing up. An empty line stays until the others have caught up, so a pause cancels no debt.
+ * Work is charged afterwards, with its measured time divided by the weight of its namespace. A namespace that was idle
+ * begins at the use of the one that was served last, so it saves nothing up. An empty line stays until the others have
+ * caught up, so a pause cancels no debt.
  *
  * Times are in nanoseconds. One thread at a time may use a queue or a backlog. */
 #pragma once
 
 #include "base/heap.h"
-#include "base/map.h"
+#include "base/quota.h"
 
 /* What fair_is_late() remembers of one line of work. It begins as {0}. */
 struct fair_backlog {
@@ -41,8 +42,9 @@ struct fair_item {
 struct fair_queue {
     struct map by_ns;
     struct heap lines;
-    uint64_t used; /* of the line that was served or closed last */
-    size_t count;  /* of items */
+    uint64_t used;                /* of the line that was served or closed last */
+    size_t count;                 /* of items */
+    const struct quotas *weights; /* NULL: all are 1 */
 };
 
 /* On ERR_NOMEM the item is not added. */

@@ -2,6 +2,7 @@
 #include "base/pool.h"
 
 #include <assert.h>
+#include <math.h>
 
 uint64_t pool_held(const struct pool *p, uint64_t owner)
 {
@@ -10,8 +11,11 @@ uint64_t pool_held(const struct pool *p, uint64_t owner)
 
 bool pool_has_room(const struct pool *p, uint64_t owner, uint64_t amount, uint64_t limit)
 {
-    return p->used + amount <= limit ||
-           pool_allows(pool_held(p, owner) + amount, p->used + amount, limit);
+    if (p->used + amount <= limit)
+        return true;
+    double held =
+        (double)(pool_held(p, owner) + amount) / quota_weight(p->weights, (uint32_t)owner);
+    return pool_allows((uint64_t)ceil(held), p->used + amount, limit);
 }
 
 void pool_add(struct pool *p, uint64_t owner, int64_t amount)

@@ -6,12 +6,12 @@
  * An owner may hold at most eight times what it leaves free, the reserve included. So:
  * 1. Nobody is refused below the limit, and an owner that is alone gets exactly the limit.
  * 2. Only owners that hold less get the reserve, and each leaves a part of it for the next.
- * 3. Owners that keep giving back and asking for more end up with equal shares.
+ * 3. Owners that keep giving back and asking for more end up with shares in proportion to their weights.
  *
  * A pool only counts, on one thread. {0} is an empty pool. */
 #pragma once
 
-#include "base/map.h"
+#include "base/quota.h"
 
 enum { POOL_RESERVE_DIVISOR = 8, POOL_ADMIN_PLACES = 8 };
 
@@ -19,6 +19,7 @@ struct pool {
     uint64_t used;
     uint64_t first, first_held; /* the owner that found the pool empty: alone, it needs no map */
     struct map owners;          /* each other owner -> the amount that it holds, if that is not 0 */
+    const struct quotas *weights; /* by the lower half of an owner's number; NULL: all are 1 */
 };
 
 /* The rule alone. `held` (by one owner) and `used` (by all) include what the owner asks for. */

@@ -65,6 +65,11 @@ uint64_t env_cpu(struct env *env)
     return env->ops->cpu(env);
 }
 
+uint64_t env_loop_idle(struct env *env)
+{
+    return env->ops->loop_idle != NULL ? env->ops->loop_idle(env) : env_now(env);
+}
+
 uint64_t env_thread_cpu(struct env *env)
 {
     return env->ops->thread_cpu != NULL ? env->ops->thread_cpu(env) : 0;

@@ -16,6 +16,7 @@ struct env_ops {
     uint64_t (*wall)(struct env *env);
     uint64_t (*cpu)(struct env *env);
     uint64_t (*thread_cpu)(struct env *env); /* NULL: always 0 */
+    uint64_t (*loop_idle)(struct env *env);  /* NULL: the loop is never busy */
     void (*random)(struct env *env, void *out, size_t len);
     /* Called when env_timer_start() has changed the result of env_timers_next(). env_timer_stop() does not call it.
      * NULL: the implementation calls env_timers_next() before every sleep. */

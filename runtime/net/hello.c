@@ -256,6 +256,13 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
     err_t rc = check_hello(c, &h, why, sizeof why);
     struct env_peer peer = { 0 };
     env_stream_peer(c->stream, &peer); /* now, because answer_hello() may close the stream */
+    struct err e;
+    if (rc == ERR_OK && h.node_id == 0 && s->check_user != NULL &&
+        s->check_user(s->authorize_user, BYTES(peer.name), &e) != ERR_OK) {
+        s->stats.refused++;
+        net_hello_refuse(c, e.code, e.msg);
+        return;
+    }
     if (rc == ERR_OK && h.node_id == 0 && !net_server_take_place(c, peer.name)) {
         refuse_full(c);
         return;

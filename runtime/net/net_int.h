@@ -175,6 +175,7 @@ struct net_server {
     void *authorize_user;
     bool (*has_no_rights)(void *user, struct net_caller *caller);
     bool (*is_admin)(void *user, struct bytes name);
+    err_t (*check_user)(void *user, struct bytes name, struct err *e);
     err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);
     void *check_store_user;
     err_t (*push)(void *user, uint64_t store, uint64_t incarnation, uint16_t method,

@@ -137,6 +137,8 @@ struct net_server_config {
     bool (*has_no_rights)(void *user, struct net_caller *caller);
     /* Called with `authorize_user`. NULL: no user is an administrator. */
     bool (*is_admin)(void *user, struct bytes name);
+    /* Called with `authorize_user` at a client's hello. An error refuses it. NULL: all are accepted. */
+    err_t (*check_user)(void *user, struct bytes name, struct err *e);
     /* Checks a store that sends a hello. Any code but ERR_OK refuses the store, with the text of `e`. Of a peer with a
      * gateway certificate it gets only `directories`, and `store` is 0. NULL: all stores are accepted. */
     err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);

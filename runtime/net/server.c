@@ -416,6 +416,7 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->authorize_user = config->authorize_user;
     s->has_no_rights = config->has_no_rights;
     s->is_admin = config->is_admin;
+    s->check_user = config->check_user;
     s->check_store = config->check_store;
     s->check_store_user = config->check_store_user;
     s->push = config->push;

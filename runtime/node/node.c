@@ -20,6 +20,8 @@
 #include "base/must.h"
 #include "buckets/sharding.h"
 #include "cluster/write_stop.h"
+#include "cluster/quotas.h"
+#include "monitoring/tenants.h"
 #include "cluster/other_stores.h"
 #include "cluster/pd_client.h"
 #include "cluster/pd_service.h"
@@ -96,6 +98,11 @@ const struct pd_metadata *node_metadata(struct node *n)
 struct pd *node_pd(struct node *n)
 {
     return n->pd;
+}
+
+static uint64_t connections_of(const struct node *n, struct bytes user)
+{
+    return node_tenants_streams(n, user) + node_http_connections_of(n->parts->http, user);
 }
 
 static void failing_timers(const struct node *n, struct pd_failing_timers *ret)
@@ -531,6 +538,7 @@ static err_t open_server(struct node *n, struct err *e)
         .authorize_user = n,
         .has_no_rights = node_access_has_no_rights,
         .is_admin = node_access_is_admin,
+        .check_user = node_quotas_admit_user,
         .check_store = node_stores_handle_hello,
         .check_store_user = n,
         .push = node_stores_handle_push,
@@ -702,7 +710,8 @@ static err_t try_open(const struct node_options *options, unsigned attempts, str
                                              .change_option = change_option,
                                              .revocations_changed = node_revoked_apply,
                                              .pending_writes = node_pending_writes,
-                                             .failing_timers = failing_timers };
+                                             .failing_timers = failing_timers,
+                                             .connections_of = connections_of };
     struct node_parts *p = must_calloc(1, sizeof *p);
     struct node *n = &p->node;
     n->parts = p;

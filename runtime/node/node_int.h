@@ -33,6 +33,7 @@ struct node_hooks {
     void (*revocations_changed)(const struct node *n);
     uint64_t (*pending_writes)(const struct node *n); /* as in node.h */
     void (*failing_timers)(const struct node *n, struct pd_failing_timers *ret);
+    uint64_t (*connections_of)(const struct node *n, struct bytes user); /* by all protocols */
 };
 
 struct node {

@@ -260,6 +260,7 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
     if (heartbeat.store.gateway) /* it runs no procedures */
         heartbeat.cursor.records[PD_RECORD_APPS] = pd->apps.stamp;
     pd_fill_response(pd, heartbeat.store.id, &heartbeat.cursor, response);
+    pd_shares_exchange(pd, heartbeat.store.id, in, response);
     pd_schedule_save(pd);
     return ERR_OK;
 }

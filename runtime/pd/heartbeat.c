@@ -154,7 +154,8 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
 
 static bool is_in_head(uint32_t number)
 {
-    return number != PD_HEARTBEAT_REPORT && number != PD_HEARTBEAT_OPERATOR_RESULT;
+    return number != PD_HEARTBEAT_REPORT && number != PD_HEARTBEAT_OPERATOR_RESULT &&
+           number != PB_STORE_HEARTBEAT_REQUEST_QUOTA_USAGE;
 }
 
 err_t pd_heartbeat_read(struct bytes in, struct pd_heartbeat *ret, struct err *e)

@@ -7,6 +7,7 @@
  *   users         name -> password, rights
  *   revoked       certificates that this node refuses
  *   redis         the options of Redis that hold for all nodes
+ *   quotas        the limits of namespaces and users
  *   revision      the pushed scripts, and the parameters that were set (revisions.h)
  *   apps          namespace -> the revision of its app, without the files
  *   catalog       key -> region, versioned (catalog/engine.h)
@@ -21,6 +22,7 @@
 #include "base/map.h"
 #include "catalog/engine.h"
 #include "pd/paused.h"
+#include "pd/quotas.h"
 #include "pd/redis_options.h"
 #include "pd/regions.h"
 #include "pd/response.h"
@@ -52,6 +54,7 @@ struct pd_metadata {
     struct pd_revoked revoked;
     struct pd_redis_options redis;
     struct pd_paused paused;
+    struct pd_quotas quotas;
     struct value *revision; /* NULL: none has arrived */
     struct pd_app *apps;
     size_t app_count;

@@ -103,6 +103,7 @@ void pd_step_down(struct pd *pd, err_t rc)
     pd_stop_save(pd, rc);
     pd_decisions_mark_unknown(pd);
     pd_records_end(pd);
+    pd_shares_end(pd);
     pd_operators_free(&pd->operators);
     pd_damping_free(&pd->damping);
     pd->recent_view = pd->unfinished_view = NULL;

@@ -14,6 +14,7 @@
 #include "pd/pd.h"
 #include "pd/records.h"
 #include "pd/paused.h"
+#include "pd/quotas.h"
 #include "pd/redis_options.h"
 #include "pd/replica_counts.h"
 #include "pd/revisions.h"
@@ -100,6 +101,14 @@ struct pd_guards {
     bool has_held_splits;
 };
 
+/* shares.c. The values are described in lua/lib/quotas.lua. */
+struct pd_shares {
+    struct value question, answer;  /* the last answer that had a table */
+    uint64_t asked_at, answered_at; /* env_now() */
+    bool is_running;                /* between two plans */
+    char error[512];                /* of the last run; "": none */
+};
+
 /* The latest decisions (decisions.c) and their rows (decision_record.c). They outlast a PD session. */
 struct pd_decisions {
     struct pd_decision *items[PD_DECISIONS_KEPT + 1]; /* owned, the oldest first */
@@ -168,6 +177,8 @@ struct pd {
     struct pd_revoked revoked;
     struct pd_redis_options redis;
     struct pd_paused paused;
+    struct pd_quotas quotas;
+    struct pd_shares shares;
     struct pd_replicas replicas;
     struct pd_rules_state rules;
     struct pd_revisions revisions;
@@ -282,6 +293,7 @@ enum { WITHOUT_GATEWAYS = false, WITH_GATEWAYS = true, WITH_MOVES = true };
 struct pd_view pd_view_of_stores(struct pd *pd, bool with_gateways, bool with_moves);
 /* Returns the present view for a policy. It is valid as that of pd_get_view(). */
 struct pd_view pd_view_for_policy(struct pd *pd);
+struct pd_view pd_view_without_regions(struct pd *pd);
 /* In a large cluster, adds a slice to the view for the next plan. False: it needs more of them. */
 bool pd_view_prepare(struct pd *pd);
 /* Returns the view for a plan, after pd_view_prepare() has returned true. */
@@ -323,6 +335,16 @@ const struct value *pd_guards_question(struct pd *pd);
 void pd_guards_obey(struct pd *pd, const struct value *verdict);
 /* Returns true if the revision in force has a trial, and that has not ended. */
 bool pd_guards_is_on_trial(const struct pd *pd);
+
+/* shares.c: returns pd_view.quota_question; takes pd_plan.quotas. */
+const struct value *pd_shares_question(struct pd *pd);
+void pd_shares_obey(struct pd *pd, const struct pd_plan *plan);
+/* Takes the usage from a node's heartbeat, and appends its shares to the response. */
+void pd_shares_exchange(struct pd *pd, uint64_t store, struct bytes heartbeat,
+                        struct buf *response);
+/* Adds the field `quotas` to the description of the rules. */
+void pd_shares_describe(const struct pd *pd, struct value *rules);
+void pd_shares_end(struct pd *pd);
 
 /* enforce.c: puts the table in `row` in force, if it is new and may replace the present one. Returns true if it did. */
 bool pd_enforce_offer(struct pd *pd, struct bytes row);

@@ -7,10 +7,16 @@
 #include "base/duration.h"
 #include "base/must.h"
 
+static void free_store(struct pd_store_status *s)
+{
+    buf_free(&s->quota_usage);
+    free(s);
+}
+
 void pd_stores_free(struct pd_stores *t)
 {
     for (size_t i = 0; i < t->count; i++)
-        free(t->items[i]);
+        free_store(t->items[i]);
     free(t->items);
     *t = (struct pd_stores){ 0 };
 }
@@ -221,7 +227,7 @@ void pd_stores_remove_silent_gateways(struct pd_stores *t, uint64_t now)
     for (size_t i = 0; i < t->count; i++) {
         struct pd_store_status *s = t->items[i];
         if (s->store.gateway && !pd_stores_is_up(s, now))
-            free(s);
+            free_store(s);
         else
             t->items[kept++] = s;
     }

@@ -47,6 +47,7 @@ struct pd_store_status {
     struct pd_round_trips round_trips;
     double reads_per_s, writes_per_s, read_bytes_per_s, write_bytes_per_s, cpu, sync_ms;
     struct pd_usage usage;
+    struct buf quota_usage;                /* as in the last heartbeat; owned */
     struct pd_label labels[PD_LABELS_MAX]; /* pointers into `store` */
 };
 struct pd_stores {

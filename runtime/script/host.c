@@ -122,6 +122,7 @@ struct plan_task {
     const struct value *trial; /* the revision that plans instead of `bundle`; NULL: none */
     uint64_t instructions;     /* of the plan and its guards */
     struct value question;     /* for the guards; nil: they do not run */
+    struct value quota_question;
     void (*done)(void *user, const struct pd_plan *plan);
     void *user;
 };
@@ -140,11 +141,13 @@ static void plan_run(struct script_task *task)
     if (p->refusal.code != ERR_OK)
         p->plan.pd =
             (struct pd_plan){ .rc = p->refusal.code, .error = p->refusal.msg, .notes = "" };
-    else
+    else if (!script_view_pd(p->view)->is_for_quotas)
         script_policy_plan(p->bundle, &task->stop, p->view, &p->plan);
     p->plan.pd.revision = p->revision;
     p->plan.pd.elapsed_ns = env_now(task->host->env) - begin;
     p->instructions = p->plan.pd.instructions;
+    if (p->refusal.code == ERR_OK && p->quota_question.kind != VALUE_NIL)
+        script_policy_set_quotas(p->bundle, &task->stop, p->view, &p->quota_question, &p->plan);
     if (p->refusal.code == ERR_OK && p->question.kind != VALUE_NIL) {
         script_policy_judge(p->bundle, &task->stop, p->view, &p->question, &p->plan);
         p->instructions += p->bundle->state->instructions;
@@ -165,11 +168,12 @@ static void count_plan(struct script_stats *stats, const struct plan_task *p)
 static void plan_done(struct script_task *task)
 {
     struct plan_task *p = container_of(task, struct plan_task, task);
-    if (p->trial == NULL)
+    if (p->trial == NULL && !script_view_pd(p->view)->is_for_quotas)
         count_plan(&task->host->stats, p);
     p->done(p->user, &p->plan.pd);
     script_policy_free(&p->plan);
     value_put_nil(&p->question);
+    value_put_nil(&p->quota_question);
     script_view_free(task->host->spare);
     task->host->spare = p->view; /* the next plan reuses its memory */
     free(p);
@@ -220,6 +224,8 @@ static void plan(void *self, const struct pd_view *view,
     p->done = done;
     p->user = user;
     p->trial = view->trial;
+    if (view->quota_question != NULL)
+        value_put_copy(&p->quota_question, view->quota_question);
     if (view->question != NULL &&
         (!p->bundle->was_judged || value_get_bool(view->question, "is_due", false))) {
         value_put_copy(&p->question, view->question);

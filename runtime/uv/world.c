@@ -59,6 +59,13 @@ static uint64_t ops_cpu(struct env *env)
     return world_clock(CLOCK_PROCESS_CPUTIME_ID);
 }
 
+static uint64_t ops_loop_idle(struct env *env)
+{
+    uv_loop_t *loop = &container_of(env, struct world, env)->loop;
+    uv_loop_configure(loop, UV_METRICS_IDLE_TIME);
+    return uv_metrics_idle_time(loop);
+}
+
 static uint64_t ops_thread_cpu(struct env *env)
 {
     (void)env;
@@ -330,6 +337,7 @@ static const struct env_ops ops = {
     .wall = ops_wall,
     .cpu = ops_cpu,
     .thread_cpu = ops_thread_cpu,
+    .loop_idle = ops_loop_idle,
     .random = ops_random,
     .lane_open = world_lane_open,
     .work = world_lane_work,

@@ -15,6 +15,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/password.h"
+#include "cluster/quotas.h"
 #include "node_int.h"
 #include "proto/adminpb.h"
 
@@ -351,6 +352,7 @@ struct login_call {
     struct node_login login; /* its name and password are in `arena` */
     struct arena arena;
     struct node_call call;
+    struct node *node;
 };
 
 /* Gives the connection the rights of the user, whose password was right. */
@@ -358,6 +360,12 @@ static void log_in(struct login_call *c)
 {
     char name[PD_USER_NAME_MAX + 1] = "";
     memcpy(name, c->login.name.data, c->login.name.len);
+    struct err e;
+    if (strcmp(name, c->call.request->caller->peer->name) != 0 &&
+        node_quotas_admit_user(c->node, BYTES(name), &e) != ERR_OK) {
+        node_call_fail(&c->call, e.code, e.msg, /* backoff_ms */ 0);
+        return;
+    }
     err_t rc = net_call_log_in(c->call.net, name, c->login.password_id);
     if (rc != ERR_OK) {
         node_call_fail(&c->call, rc,
@@ -388,6 +396,7 @@ static void handle_login(void *user, const struct node_call *call)
     struct node_logins *l = user;
     struct login_call *c = must_calloc(1, sizeof *c);
     c->call = *call;
+    c->node = l->node;
     c->login = (struct node_login){ .peer = call->request->caller->peer, .done = answer_login };
     const PbLoginRequest *q = PB_DECODE_REQUEST(LoginRequest, call->request->body, &c->arena, NULL);
     if (q != NULL) { /* otherwise the name is empty, which no user has */

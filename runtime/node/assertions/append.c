@@ -446,6 +446,9 @@ void assertions_append(struct assertions_op *base)
     if (rc == ERR_OK && has_long_queue(base))
         rc = err_set(&e, ERR_SERVER_IS_BUSY,
                      "too many assertions are waiting for signature verification: try again soon");
+    if (rc == ERR_OK && !base->fan_out.local_only)
+        rc = region_admit(n->regions, base->fan_out.ns, base->fan_out.count, QUOTA_GROWS,
+                          &base->fan_out.backoff_ms, &e);
     if (rc == ERR_OK)
         check_records(op);
     else

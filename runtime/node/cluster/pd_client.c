@@ -1,8 +1,6 @@
 #include "pd_client.h"
 
 #include <assert.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "base/codec.h"
 #include "base/container.h"
@@ -17,6 +15,7 @@
 #include "pd/version.h"
 #include "region/change_log.h"
 #include "region/confirm.h"
+#include "quotas.h"
 #include "reports.h"
 #include "round_trips.h"
 #include "store_check.h"
@@ -333,7 +332,6 @@ static bool update_store(struct node_pd_client *a, const struct pd_store *store)
     return moved;
 }
 
-/* Calls update_store(), and connects to the store if its address is new. */
 static void learn_store(struct node_pd_client *a, const struct pd_store *store)
 {
     if (update_store(a, store))
@@ -481,6 +479,7 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
         metadata_changed(a);
     a->operators.cluster_version = answer.version;
     use_version(a);
+    node_quotas_update(a->node, in);
     region_change_log_keep_after(a->node->regions, answer.keep_changes_after);
     a->send_again = a->send_again || answer.more;
     if (a->node->disk_hangs)
@@ -620,6 +619,7 @@ static void send_heartbeat(struct node_pd_client *a)
     buf_clear(&a->heartbeat);
     pd_heartbeat_put(&a->heartbeat, &head);
     node_reports_put_certificate(n, &a->heartbeat);
+    node_quotas_put_usage(n, &a->heartbeat);
     if (!head.disk_hangs) {
         node_reports_put(&a->reports, n->regions, &a->heartbeat);
         node_operators_put_results(&a->operators, &a->heartbeat);
@@ -652,12 +652,12 @@ static bool regions_changed_since_last_call(struct node_pd_client *a)
     return node_operators_changed(&a->operators, env_now(a->node->env)) || regions_changed;
 }
 
-/* Timer callback, every POLL_NS. */
 static void heartbeat_if_due(struct env_timer *timer)
 {
     struct node_pd_client *a = container_of(timer, struct node_pd_client, timer);
-    bool changed = regions_changed_since_last_call(a);
-    if (changed || a->send_again || env_now(a->node->env) >= a->next_heartbeat)
+    node_quotas_tick(a->node);
+    if (regions_changed_since_last_call(a) || a->send_again ||
+        env_now(a->node->env) >= a->next_heartbeat)
         send_heartbeat(a);
     if (a->running)
         env_timer_start(a->node->env, &a->timer, POLL_NS);

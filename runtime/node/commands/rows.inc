@@ -48,6 +48,7 @@ COMMAND("namespace.list",     ON_PD,            answer,   node_cluster_namespace
 COMMAND("namespace.create",   ON_LEADER,        start,    node_keys_create,             OPERATE,   ALWAYS,      ONCE)
 COMMAND("namespace.try",      ON_PD,            answer,   node_cluster_try_namespace,   INSIGHT,   NEVER,       AGAIN)
 COMMAND("namespace.alter",    ON_PD,            answer,   node_cluster_alter_namespace, OPERATE,   ALWAYS,      ONCE)
+COMMAND("namespace.limit",    ON_PD,            answer,   node_cluster_limit,           OPERATE,   ALWAYS,      ONCE)
 COMMAND("namespace.history",  ON_LEADER,        start,    node_keys_set_history,        OPERATE,   ALWAYS,      AGAIN)
 COMMAND("namespace.purge",    ON_LEADER,        start,    node_keys_purge,              NODE,      NEVER,       AGAIN)
 COMMAND("namespace.drop",     ON_LEADER,        start,    node_keys_drop,               ADMIN,     ALWAYS,      ONCE)

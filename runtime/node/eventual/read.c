@@ -209,6 +209,7 @@ void node_eventual_get(void *self, struct region_read *q)
                                        .value = &op->value,
                                        .deadline = q->deadline,
                                        .done = get_done };
+    op->region.context.is_charged = q->context.is_charged;
     v->under_way++;
     region_get(v->node->regions, &op->region);
 }
@@ -351,6 +352,7 @@ static void read_page(struct eventual_scan *op, uint32_t limit)
     op->region.args.cas = true;        /* the rows are stored as versioned keys */
     op->region.args.keys_only = false; /* the value says whether it is a delete */
     op->region.args.limit = limit;
+    op->region.context.is_charged = s->context.is_charged;
     struct storage_scan *args = &op->region.args;
     if (op->from.len > 0)
         *(args->down ? &args->end : &args->start) = buf_bytes(&op->from);

@@ -236,6 +236,8 @@ void node_eventual_write(void *self, struct region_write *w)
     if (w->rc == ERR_OK)
         w->rc = eventual_set_up_once(v, &w->error);
     if (w->rc == ERR_OK)
+        w->rc = region_admit_write(v->node->regions, w, /* grows */ !only_deletes(w));
+    if (w->rc == ERR_OK)
         w->rc = accept_request(v, w);
     if (w->rc != ERR_OK)
         w->done(w);

@@ -119,7 +119,8 @@ static void find_bucket_done(struct env_job *job)
         .context = { .hlc = q->context.hlc,
                      .stale_ms = q->context.stale_ms,
                      .at = q->context.at,
-                     .zone = q->context.zone },
+                     .zone = q->context.zone,
+                     .is_charged = q->context.is_charged },
         .cas = q->cas,
         .ns = q->ns,
         /* without the 4 bytes of the namespace */

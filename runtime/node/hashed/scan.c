@@ -272,6 +272,9 @@ static err_t pass_rows(struct hashed_scan *op, struct region_scan *s)
     for (uint32_t i = 0; rc == ERR_OK && i < page->count; i++)
         rc = s->row(s->user, hashed_page_key(page, i), page->rows[i].version,
                     hashed_page_value(page, i));
+    if (s->context.is_charged && page->count > 1)
+        quota_charge(quota_of(region_quotas(op->owner->node->regions), s->args.ns), page->count - 1,
+                     /* seconds */ 0);
     s->more = page->more;
     if (page->more)
         s->next = buf_take(&page->next);
@@ -357,6 +360,8 @@ void node_hashed_scan(void *self, struct region_scan *s)
     struct slots slots = node_hashed_layout(h, s->args.ns).slots;
     if (slots.buckets == 0)
         s->rc = node_dropped_meanwhile(s->args.ns, &s->error);
+    if (s->rc == ERR_OK && s->context.is_charged)
+        s->rc = region_admit_scan(h->node->regions, s);
     if (s->rc != ERR_OK) {
         s->done(s);
         return;

@@ -319,6 +319,7 @@ static void write_here(struct fan_out_part *p)
                                          .bodies = here->bodies,
                                          .count = p->count,
                                          .deadline = s->deadline,
+                                         .is_charged = write_of(s)->request->is_charged,
                                          .zone = s->zone,
                                          .done = write_here_done };
     region_propose(s->node->regions, &here->write);

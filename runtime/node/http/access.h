@@ -41,6 +41,8 @@ struct http_caller {
     bool has_password;       /* the request has a name and a password, which are in `login` */
     struct node_login login; /* checked with node_logins_check() */
     bool is_admin;           /* known once its rights are checked */
+    bool has_quota;          /* likewise; then it may have only `places_max` connections by HTTP */
+    uint64_t places_max;
 };
 
 /* Checks the password of a caller who has one, then calls caller->login.done. */

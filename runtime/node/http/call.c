@@ -28,8 +28,10 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/pb.h"
+#include "cluster/quotas.h"
 #include "fields/assertpb.h"
 #include "leader_call.h"
+#include "monitoring/tenants.h"
 #include "verbs.h"
 #include "net/method.h"
 #include "net/status.h"
@@ -249,9 +251,14 @@ static struct bytes user_of(const struct http_call *call)
 
 void http_call_take_place(struct http_call *call)
 {
-    if ((call->endpoint == HTTP_ASSERTIONS || call->endpoint == HTTP_DATA) &&
-        call->refusal.code == 0 &&
-        !http_conn_take_place(http_conn_of(call->connection), user_of(call), call->caller.is_admin))
+    struct http_conn *conn = http_conn_of(call->connection);
+    if ((call->endpoint != HTTP_ASSERTIONS && call->endpoint != HTTP_DATA) ||
+        call->refusal.code != 0)
+        return;
+    if (call->caller.has_quota && !conn->has_place &&
+        node_http_connections_of(call->http, user_of(call)) >= call->caller.places_max)
+        call->refusal.code = MHD_HTTP_SERVICE_UNAVAILABLE; /* with the error of note_quota() */
+    else if (!http_conn_take_place(conn, user_of(call), call->caller.is_admin))
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE,
                "this node has too many connections; nothing was done: try again soon, or raise "
                "http.connections_max");
@@ -667,6 +674,16 @@ static void ask_for_data(struct http_call *call)
                     deadline > soon ? deadline : soon, &message, data_answered, call);
 }
 
+/* Only the HTTP thread knows whether the connection is new. */
+static void note_quota(struct http_call *call)
+{
+    const struct node *n = call->http->node;
+    uint64_t limit = node_quotas_connections(n, user_of(call), &call->refusal.error);
+    call->caller.has_quota = limit != UINT64_MAX;
+    uint64_t others = call->caller.has_quota ? node_tenants_streams(n, user_of(call)) : 0;
+    call->caller.places_max = limit > others ? limit - others : 0;
+}
+
 /* Refuses a call that has no access. Otherwise hands it back if it is CHECKING, and passes it to the handler of its
  * method if it is ASKED.
  *
@@ -686,6 +703,7 @@ static void admit(struct http_call *call)
         hand_back(call, code, rc, e.msg);
     } else if (call->state == CHECKING) {
         call->caller.is_admin = node_access_is_admin(call->http->node, user_of(call));
+        note_quota(call);
         call->may_see_users = call->endpoint == HTTP_METRICS &&
                               http_access_check(call->http->node, &call->caller, HTTP_NEEDS_OPERATE,
                                                 "", &e) == ERR_OK;

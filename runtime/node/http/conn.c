@@ -120,6 +120,24 @@ void http_conn_mark_used(struct http_conn *conn)
     list_push_back(conn->has_place ? &all->placed : &all->placeless, &conn->link);
 }
 
+/* Only this thread changes the places, so it reads them without the lock. */
+static void count_place(const struct http_conn *conn, int64_t change)
+{
+    env_lock_enter(conn->http->lock);
+    pool_add(&conn->http->conns.places, conn->user, change);
+    env_lock_leave(conn->http->lock);
+}
+
+uint64_t node_http_connections_of(struct node_http *h, struct bytes user)
+{
+    if (h == NULL)
+        return 0;
+    env_lock_enter(h->lock);
+    uint64_t held = pool_held(&h->conns.places, pool_owner(user));
+    env_lock_leave(h->lock);
+    return held;
+}
+
 static void forget_connection(struct http_conn *conn)
 {
     struct node_http *h = conn->http;
@@ -127,7 +145,7 @@ static void forget_connection(struct http_conn *conn)
         return;
     conn->is_evicted = true;
     list_remove(&conn->link);
-    pool_add(&h->conns.places, conn->user, -(int64_t)conn->has_place);
+    count_place(conn, -(int64_t)conn->has_place);
     h->counts->connections = --h->conns.open;
     assert(h->conns.places.used <= h->conns.open);
 }
@@ -199,7 +217,7 @@ bool http_conn_take_place(struct http_conn *conn, struct bytes user, bool is_adm
         all->crowded_until = env_now(conn->http->env) + SECOND;
         return false;
     }
-    pool_add(&all->places, conn->user, 1);
+    count_place(conn, 1);
     conn->has_place = true;
     http_conn_mark_used(conn);
     return true;

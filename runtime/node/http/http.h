@@ -50,3 +50,5 @@ void node_http_show(struct node_http *http, enum web_part part, struct value *va
  * NULL or the server is closed first. `http` may be NULL. */
 bool node_http_drain(struct node_http *http, void (*again)(struct node *n));
 void node_http_close(struct node_http *http); /* NULL is allowed */
+/* Returns how many connections of the user have made requests for data. NULL is allowed. */
+uint64_t node_http_connections_of(struct node_http *h, struct bytes user);

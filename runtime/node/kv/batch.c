@@ -216,6 +216,7 @@ void kv_handle_batch(void *user, const struct node_call *call)
     op->write.count = (uint32_t)count;
     op->write.when_full = false; /* a pooled operation still has data of its last request */
     op->write.continues_batch = context.continues_batch;
+    op->write.is_charged = !m->restored;
     op->write.trace = call->request->trace;
     op->write.zone = call->request->zone;
     op->write.deadline = call->request->deadline;

@@ -240,6 +240,7 @@ void kv_handle_write(void *user, const struct node_call *call)
     op->write.count = 1;
     op->write.when_full = false; /* a pooled operation still has data of its last request */
     op->write.continues_batch = false;
+    op->write.is_charged = true;
     op->write.trace = call->request->trace;
     op->write.zone = call->request->zone;
     op->write.deadline = call->request->deadline;
@@ -299,6 +300,7 @@ void kv_handle_get(void *user, const struct node_call *call)
                                           c.epoch_version, c.peer_id,
                                           c.client_hlc,    c.stale_ms,
                                           c.read_at,       .zone = call->request->zone };
+    q->context.is_charged = true;
     q->cas = m->cas;
     q->ns = c.namespace_id;
     q->key = c.key;

@@ -133,6 +133,7 @@ void kv_handle_scan(void *user, const struct node_call *call)
     s->user = op;
     s->trace = call->request->trace;
     s->context.zone = call->request->zone;
+    s->context.is_charged = true;
     s->context.may_rest = s->args.limit > REGION_SHORT_SCAN_ROWS;
     s->deadline = call->request->deadline;
     s->done = scan_done;

@@ -30,7 +30,7 @@ static const struct metric metrics[][AMOUNTS] = { [TENANT_NAMESPACE] = {
         "requests and Redis commands of this node's clients", METRIC_COUNTER },
     [TALLY_WORKER_NS] = { "flotilla_user_run_seconds_total",
         "time of calls and Redis commands on workers", METRIC_COUNTER },
-    [CONNECTIONS] = { "flotilla_user_connections", "native and Redis connections", METRIC_GAUGE },
+    [CONNECTIONS] = { "flotilla_user_connections", "native, Redis and HTTP connections", METRIC_GAUGE },
 } };
 /* clang-format on */
 static const char *const labels[] = { [TENANT_NAMESPACE] = "namespace", [TENANT_USER] = "user" };
@@ -48,6 +48,12 @@ static void add_row(struct value *list, enum tenant_kind kind, struct bytes name
         if (metrics[kind][i].name != NULL)
             value_set_number(row, metrics[kind][i].name, (double)amounts[i] / (is_time ? 1e9 : 1));
     }
+}
+
+uint64_t node_tenants_streams(const struct node *n, struct bytes user)
+{
+    return node_redis_connections_of(n->parts->redis, user) +
+           (n->server != NULL ? net_server_connections_of(n->server, user) : 0);
 }
 
 void node_tenants_describe(struct node *n, enum tenant_kind kind, struct value *ret)
@@ -71,8 +77,7 @@ void node_tenants_describe(struct node *n, enum tenant_kind kind, struct value *
     for (size_t i = 0; kind == TENANT_USER && i < m->users.count; i++) {
         struct bytes name = m->users.items[i].name;
         const struct tally_row *counted = map_get_u64(&n->calls.by_user.rows, pool_owner(name));
-        uint64_t held = node_redis_connections_of(n->parts->redis, name) +
-                        (n->server != NULL ? net_server_connections_of(n->server, name) : 0);
+        uint64_t held = n->hooks->connections_of(n, name);
         if (counted != NULL || held > 0)
             add_row(ret, kind, name, counted, (uint64_t[AMOUNTS]){ [CONNECTIONS] = held });
     }

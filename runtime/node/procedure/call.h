@@ -33,6 +33,11 @@ struct node_procedures {
     struct list waiting_alone; /* of alone.c: calls in tx:wait() */
     struct map lines;          /* of polls.c: the same, by their conditions */
     struct list paused;        /* calls of procedures that keep exceeding their budget */
+    struct {                   /* of credit.c */
+        struct list list;
+        struct pool calls, timers; /* how many each namespace has there; the first counts both */
+        struct env_timer poll;
+    } without_credit;
     struct list downloads;
     struct account large_results; /* with the downloads; a part of the memory for requests */
     struct procedure_habits habits;
@@ -91,6 +96,10 @@ struct procedure_call {
     uint64_t since;     /* the stamp at its arrival */
     uint64_t deadline;  /* env_now() */
     uint64_t queued_ns; /* until its latest turn, without its runs */
+    struct {
+        uint32_t ops; /* 0: nothing is left to settle */
+        double seconds;
+    } paid; /* to the quota of its namespace, in advance */
 
     struct procedure_outcome last;
     uint64_t counted; /* in `large_results` */
@@ -162,6 +171,14 @@ static inline bool procedure_is_home(const struct procedure_call *c, struct byte
 /* Returns false if this store does not have the region of the key. */
 bool procedure_region_at(const struct node *n, uint32_t ns, struct bytes key,
                          struct region_info *ret);
+
+/* ---- credit.c ---- */
+
+/* Begins a new call as soon as the rates of its namespace allow it, or refuses it. */
+void procedure_begin_with_credit(struct procedure_call *c);
+void procedure_poll_credit(struct env_timer *timer);
+/* Charges what the call has really cost. Further calls of this function do nothing. */
+void procedure_settle_credit(struct procedure_call *c, bool has_result);
 
 /* ---- request.c: these end the call, and free it ---- */
 

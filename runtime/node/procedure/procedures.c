@@ -45,6 +45,7 @@ void procedure_call_free(struct procedure_call *c)
         map_remove(&p->timers, timer_name(c));
         pool_add(&p->running_timers, c->ns, -1);
     }
+    procedure_settle_credit(c, /* has_result */ false);
     if (c->queued_ns > 0)
         tally_add(p->workers.tally, c->ns, TALLY_QUEUED_NS, c->queued_ns);
     if (c->wait.is_ahead && !p->stopped)
@@ -220,7 +221,8 @@ static bool run_timer(void *self, uint32_t ns, struct bytes key)
 {
     struct node_procedures *p = self;
     uint32_t retention_s;
-    if (!pool_has_room(&p->running_timers, ns, 1, p->txn->limits->call.timers))
+    if (!pool_has_room(&p->running_timers, ns, 1, p->txn->limits->call.timers) ||
+        pool_held(&p->without_credit.timers, ns) > 0) /* more would leave callers no turn */
         return false;
     if (p->stopped || node_txn_check_namespace(p->txn, ns, &retention_s, NULL) != ERR_OK ||
         pd_paused_in_effect(&node_pd_client_metadata(p->node->pd_client)->paused, ns).is_paused)
@@ -241,7 +243,10 @@ static bool run_timer(void *self, uint32_t ns, struct bytes key)
     c->retention_s = retention_s;
     c->home_is_final = c->is_admitted = true;
     c->deadline = env_now(p->node->env) + TIMER_NS;
-    procedure_enqueue(c);
+    if (node_txn_is_redis(p->txn, ns)) /* its timers free the rows of deleted keys */
+        procedure_enqueue(c);
+    else
+        procedure_begin_with_credit(c);
     return true;
 }
 
@@ -264,6 +269,9 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
     list_init(&p->waiting_alone);
     list_init(&p->paused);
     list_init(&p->downloads);
+    list_init(&p->without_credit.list);
+    p->without_credit.poll.fire = procedure_poll_credit;
+    p->waiters.weights = p->running_timers.weights = region_quotas(n->regions);
     p->large_results =
         (struct account){ n->memory.requests.limit / 2, .parent = &n->memory.requests };
     p->habits.seed = p->timers.seed;
@@ -300,6 +308,7 @@ void node_procedures_stop(struct node_procedures *p)
     procedure_queues_stop(p);
     procedure_alone_stop(p);
     procedure_downloads_stop(p);
+    procedure_poll_credit(&p->without_credit.poll);
     while (!list_empty(&p->paused))
         pause_ended(&container_of(p->paused.next, struct procedure_call, link)->wait.timer);
 }
@@ -316,5 +325,7 @@ void node_procedures_free(struct node_procedures *p)
     map_free(&p->lines);
     pool_free(&p->waiters);
     pool_free(&p->running_timers);
+    pool_free(&p->without_credit.calls);
+    pool_free(&p->without_credit.timers);
     free(p);
 }

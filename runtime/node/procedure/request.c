@@ -79,11 +79,23 @@ static void reply_with_trace(struct procedure_call *c, err_t rc, struct bytes re
     buf_free(&trace);
 }
 
+/* A run does not know whether the disk or its namespace is full. */
+static void explain_full(struct procedure_call *c, uint64_t now)
+{
+    struct quota *q = quota_of(region_quotas(c->owner->node->regions), c->ns);
+    struct err e;
+    if (q->is_full && quota_check(q, QUOTA_GROWS, now, &(uint32_t){ 0 }, &e) != ERR_OK)
+        procedure_set_error(c, e.code, e.msg);
+}
+
 void procedure_answer(struct procedure_call *c, uint64_t hlc)
 {
     struct procedure_report *report = &c->report;
     uint64_t now = env_now(c->owner->node->env);
     err_t rc = err_to_wire(c->last.rc);
+    procedure_settle_credit(c, /* has_result */ true);
+    if (rc == ERR_DISK_FULL)
+        explain_full(c, now);
     report->ns = c->ns;
     report->rc = rc;
     report->home = c->home;
@@ -393,12 +405,8 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
         net_call_on_cancel(call->net, procedure_abandon, c);
     if (q->is_repeat && procedure_offer_again(c))
         procedure_call_free(c);
-    else if (c->home.len == 0 && !config_is_gateway(&n->config))
-        procedure_run_alone(c, /* is_guess */ false);
-    else if (q->context->stale_ms != 0 && script_app_is_builtin(c->report.procedure))
-        procedure_run_stale(c);
     else
-        procedure_enqueue(c);
+        procedure_begin_with_credit(c);
 }
 
 void procedure_handle_call(void *self, const struct node_call *call)

@@ -93,6 +93,7 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                                       .cluster_version = node_pd_client_version(n->pd_client) };
     ret->are_timers_paused =
         pd_paused_in_effect(&node_pd_client_metadata(n->pd_client)->paused, ns).is_paused;
+    ret->limits.is_disk_full |= quota_of(region_quotas(n->regions), ns)->is_full;
     ret->are_writes_stopped = node_write_stop_stamp(n) != 0;
     ret->limits.is_disk_full |= ret->are_writes_stopped; /* so reads of Redis write nothing */
     ret->records_duplicates = node_pd_client_version(n->pd_client) >= PD_VERSION_DUPLICATES;

@@ -174,6 +174,8 @@ void procedure_runners_init(struct procedure_runners *all, struct procedure_work
                                        .timer.fire = serve_lines,
                                        .trim.fire = trim };
     list_init(&all->idle);
+    all->for_runner.weights = all->large.line.weights = all->reserving.line.weights =
+        workers->waiting.weights;
 }
 
 void procedure_runners_stop(struct procedure_runners *all)

@@ -195,15 +195,19 @@ void procedure_stats_failing_timers(const struct procedure_stats *stats,
 
 /* ---- Calls and ticks ---- */
 
-/* Adds a call to the load of its region, and to the latency of its node. */
-static void add_load(struct node *n, const struct procedure_report *r)
+uint64_t procedure_run_ns(const struct procedure_report *r)
 {
     /* Virtual time stands still during a run. Its instructions are no measure there: they include allocations, which
      * differ between two runs of a seed. */
     enum { VIRTUAL_RUN_NS = 20000 };
+    return r->run_ns > 0 ? r->run_ns : VIRTUAL_RUN_NS;
+}
+
+/* Adds a call to the load of its region, and to the latency of its node. */
+static void add_load(struct node *n, const struct procedure_report *r)
+{
     if (r->home.len > 0)
-        region_hold_count_cpu(n->regions, r->ns, r->home,
-                              r->run_ns > 0 ? r->run_ns : VIRTUAL_RUN_NS);
+        region_hold_count_cpu(n->regions, r->ns, r->home, procedure_run_ns(r));
     if (r->request != NULL)
         histogram_add(&n->calls.procedures_us, r->total_ns / 1000);
     if (r->user.len > 0 && n->calls.by_namespace != NULL)

@@ -63,3 +63,5 @@ struct procedure_counts *const *procedure_stats_all(const struct procedure_stats
 void procedure_stats_tick(struct procedure_stats *stats, struct node_apps *apps);
 void procedure_stats_failing_timers(const struct procedure_stats *stats,
                                     struct pd_failing_timers *ret);
+/* Returns the time for which a call that has run counts. */
+uint64_t procedure_run_ns(const struct procedure_report *r);

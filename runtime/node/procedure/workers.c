@@ -26,6 +26,7 @@ struct procedure_worker {
     struct list *last_run; /* of these */
     uint32_t ns;
     uint64_t began, ran_ns;
+    uint64_t used; /* of its namespace in the queue, when it began */
     struct procedure_states states;
 };
 
@@ -134,7 +135,17 @@ static void take_jobs(struct procedure_worker *w)
     for (size_t i = 0; i < share && i < max && fair_first(&all->waiting)->ns == ns; i++)
         list_push_back(&w->jobs,
                        &container_of(fair_pop(&all->waiting), struct procedure_job, item)->link);
+    w->used = all->waiting.used;
     start_jobs(w, ns);
+}
+
+/* A namespace often has a single job, so turns alternate. The heavier one keeps the worker until it has caught up. */
+static uint64_t slice_before(const struct procedure_worker *w, uint32_t next)
+{
+    const struct fair_queue *q = &w->all->waiting;
+    double weight = quota_weight(q->weights, w->ns);
+    double ns = weight * ((double)fair_line_of(q, next)->used.due - (double)w->used);
+    return weight > quota_weight(q->weights, next) && ns > SLICE_NS ? (uint64_t)ns : SLICE_NS;
 }
 
 static void hand_out(struct procedure_workers *all)
@@ -144,13 +155,16 @@ static void hand_out(struct procedure_workers *all)
             take_jobs(&all->all[i]);
     const struct fair_item *next = fair_first(&all->waiting);
     for (uint32_t i = 0; i < all->count && all->all != NULL; i++)
-        atomic_store_explicit(&all->all[i].states.is_wanted,
-                              next != NULL && next->ns != all->all[i].ns, memory_order_relaxed);
+        atomic_store_explicit(
+            &all->all[i].states.slice_ns,
+            next != NULL && next->ns != all->all[i].ns ? slice_before(&all->all[i], next->ns) : 0,
+            memory_order_relaxed);
 }
 
 bool procedure_should_yield(const struct procedure_states *of_worker, uint64_t ran_ns)
 {
-    return ran_ns >= SLICE_NS && atomic_load(&of_worker->is_wanted);
+    uint64_t slice_ns = atomic_load(&of_worker->slice_ns);
+    return slice_ns != 0 && ran_ns >= slice_ns;
 }
 
 static void turn_ended(struct env_timer *timer)
@@ -219,6 +233,7 @@ void procedure_workers_init(struct procedure_workers *all, struct node *n,
     const struct config *config = &n->config;
     *all = (struct procedure_workers){ .env = n->env,
                                        .tally = region_tally(n->regions),
+                                       .waiting.weights = region_quotas(n->regions),
                                        .limits = { .instructions = config->procedures.instructions,
                                                    .memory_bytes = config->procedures.memory_bytes,
                                                    .redis = script_app_redis_budget(

@@ -19,7 +19,8 @@ struct procedure_worker;
 struct procedure_states {
     const struct procedure_workers *workers;
     struct list apps;
-    atomic_bool is_wanted; /* their worker: by another namespace */
+    _Atomic uint64_t
+        slice_ns; /* after which their worker goes to another namespace; 0: none waits */
 };
 
 struct procedure_job {

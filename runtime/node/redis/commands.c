@@ -1,6 +1,7 @@
 /* The table of commands, and those that change a connection's session. */
 #include "redis_int.h"
 
+#include "cluster/quotas.h"
 #include <ctype.h>
 
 #include "base/decimal.h"
@@ -21,7 +22,10 @@ static void login_done(struct node_login *login, err_t rc, const char *why)
     struct redis_conn *c = container_of(login, struct redis_conn, session.login);
     struct redis_session *s = &c->session;
     struct buf *outcome = &c->progress.outcome;
-    if (rc == ERR_OK) { /* as if it had the user's certificate */
+    struct err e = { 0 };
+    bool is_over_quota = rc == ERR_OK && !bytes_equal(login->name, BYTES(redis_user_name(c))) &&
+                         node_quotas_admit_user(c->owner->node, login->name, &e) != ERR_OK;
+    if (rc == ERR_OK && !is_over_quota) { /* as if it had the user's certificate */
         snprintf(s->peer.name, sizeof s->peer.name, "%.*s", RESP_QUOTE(login->name));
         s->peer.has_certificate = true;
         s->peer.is_node = s->peer.is_gateway = s->peer.is_stranger = false;
@@ -37,6 +41,8 @@ static void login_done(struct node_login *login, err_t rc, const char *why)
                                 "it otherwise: use rediss:// or redis-cli --tls");
     else if (rc != ERR_OK)
         resp_put_error(outcome, "ERR %s", why);
+    else if (is_over_quota)
+        resp_put_error(outcome, REDIS_TOO_MANY ": %s", e.msg);
     c->progress.has_outcome = true;
     redis_resume(c);
 }

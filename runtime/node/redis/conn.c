@@ -4,6 +4,7 @@
  * pipeline before they read. */
 #include "redis_int.h"
 
+#include "cluster/quotas.h"
 #include "access/enroll.h"
 #include "script/app.h"
 
@@ -190,6 +191,11 @@ static bool meet(struct redis_conn *c)
     struct err e;
     c->io.has_peer = true;
     env_stream_peer(c->io.stream, &c->session.peer);
+    if (node_quotas_admit_user(c->owner->node, BYTES(redis_user_name(c)), &e) != ERR_OK) {
+        c->owner->stats.refused++;
+        c->io.last_error = must_format(REDIS_TOO_MANY ": %s", e.msg);
+        return false;
+    }
     redis_account_choose(c);
     if (node_check_peer(c->owner->node, &c->session.peer, /* is_node */ false, &e) == ERR_OK)
         return true;

@@ -56,6 +56,7 @@ static void read_head(struct redis_conn *c, struct bytes key)
                        .conn = c };
     redis_set_home(&g->row, key);
     g->read.context.zone = net_zone_name(&n->zone);
+    g->read.context.is_charged = true;
     g->read.key = buf_bytes(&g->row);
     c->progress.get = REDIS_GET_READING;
     node_txn_get(c->owner->txn, &g->read);

@@ -432,6 +432,7 @@ void redis_client_kill(struct redis_conn *c, struct resp_command args);
 void redis_client_unblock(struct redis_conn *c, struct resp_command args);
 /* False: the name is not allowed, and the error is replied. */
 bool redis_set_name(struct redis_conn *c, struct bytes name);
+#define REDIS_TOO_MANY "ERR max number of clients reached"
 static inline const char *redis_user_name(const struct redis_conn *c)
 {
     return c->session.peer.has_certificate && !c->session.peer.is_node ? c->session.peer.name : "";

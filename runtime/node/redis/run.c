@@ -346,6 +346,7 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
         fail_call(c,
                   is_in_block(c) ? "EXECABORT Transaction discarded because of: "
                   : bytes_equal(result, BYTES(PD_WRITES_ARE_STOPPED)) ? "READONLY "
+                  : bytes_starts_with(result, BYTES(QUOTA_IS_FULL))   ? "OOM "
                                                                       : "ERR ",
                   result);
     }
@@ -684,7 +685,7 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
                         "a Redis client was refused because the node has as many as fit: raise "
                         "redis.memory_bytes, redis.connections_max or the limit of open files",
                         logger_u64("connections_max", r->conns.max));
-            return err_set(e, ERR_CLOSED, "ERR max number of clients reached");
+            return err_set(e, ERR_CLOSED, REDIS_TOO_MANY);
         }
         r->conns.members++;
         list_remove(&c->stranger);

@@ -250,6 +250,23 @@ static bool admit(struct txn_commit *c)
     return c->is_admitted;
 }
 
+/* Each key is an operation. The renewal of a lease is free, because its holder would lose the lease. */
+static err_t charge(struct txn_commit *c, struct err *e)
+{
+    const struct txn_request *r = &c->request;
+    bool touches = false, changes = false;
+    for (const struct txn_op *op = r->ops; op < r->ops + r->count; op++)
+        *(op->write == TXN_WRITE_TOUCH ? &touches : &changes) |= op->write != 0;
+    c->is_charged = true;
+    if (touches && !changes)
+        return ERR_OK;
+    unsigned flags = txn_ops_need_space(r->ops, r->count) ? QUOTA_GROWS
+                     : changes                            ? QUOTA_GOES_FIRST
+                                                          : 0;
+    return region_admit(c->txn->node->regions, r->message->namespace_id, r->count, flags,
+                        &c->write.backoff_ms, e);
+}
+
 static void try_once(struct txn_pause *pause)
 {
     struct txn_commit *c = container_of(pause, struct txn_commit, pause);
@@ -265,6 +282,8 @@ static void try_once(struct txn_pause *pause)
                none);
     else if (!region.leads && context->region_id != 0 && context->region_id != region.id)
         refuse(c, ERR_EPOCH_NOT_MATCH, "the key is in another region: refresh the routes", none);
+    else if (region.leads && !c->is_charged && charge(c, &e) != ERR_OK)
+        refuse(c, e.code, e.msg, none);
     else if (is_one_step(r, &region) && !c->checks_stuck_key)
         propose(c, &region);
     else if (!region.leads)

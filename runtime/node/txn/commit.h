@@ -52,7 +52,7 @@ struct txn_commit {
     uint64_t blocked_by; /* the region that has last made an attempt fail; 0: none */
 
     struct txn_pause pause; /* this field and the following ones are private to commit.c */
-    bool checks_stuck_key, is_admitted;
+    bool checks_stuck_key, is_admitted, is_charged;
     uint64_t ahead; /* admitted transactions of its namespace when it joined them */
     struct command command;
     struct buf encoded;

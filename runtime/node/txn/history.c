@@ -137,6 +137,7 @@ static err_t decode(struct listing *l, struct err *e)
     l->read.context =
         (struct region_context){ c->region_id, c->conf_ver, c->version,
                                  c->peer_id,   c->hlc,      .zone = l->call.request->zone };
+    l->read.context.is_charged = true;
     l->read.args = (struct storage_scan){ .ns = q->namespace_id, .start = from_pb(q->key) };
     return node_txn_check_snapshot(l->txn, q->namespace_id,
                                    q->cursor.len > 0 ? load_u64(q->cursor.data) : UINT64_MAX, e);

@@ -111,7 +111,8 @@ static void read_ended(struct txn_read *r, err_t rc, const struct err *e,
                       p->txn->node->config.hlc.max_offset_ms);
         node_call_reply(&p->call, ERR_OK, &p->reply);
     } else {
-        p->txn->refuse(p->txn->kv, &p->call, rc, e->msg, txn_backoff_ms(rc), hint, &asked, 1);
+        p->txn->refuse(p->txn->kv, &p->call, rc, e->msg, txn_read_backoff_ms(r, rc), hint, &asked,
+                       1);
     }
     page_free(p);
 }
@@ -141,6 +142,7 @@ static err_t decode(struct page *p, struct err *e)
                                .limit_bytes = config->region.scan_bytes_max,
                                .keys_only = q->keys_only,
                                .down = q->reverse && !r->one_key };
+    r->context.is_charged = true;
     r->context.may_rest = !r->one_key && r->args.limit > REGION_SHORT_SCAN_ROWS;
     if (r->args.start.len > COMMAND_KEY_MAX || r->args.end.len > COMMAND_KEY_MAX)
         return err_set(e, ERR_TOO_LARGE, "a key is too long: at most %d bytes", COMMAND_KEY_MAX);

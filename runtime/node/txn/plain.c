@@ -55,6 +55,7 @@ static void written(struct region_write *w)
 {
     struct plain_write *p = container_of(w, struct plain_write, region);
     err_t rc = w->rc;
+    w->is_charged = false; /* it is repeated after a lock */
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++)
         if (region_write_result(w, i)->rc == ERR_KEY_LOCKED) { /* then none was done */
             rc = txn_pause(p->txn, &p->pause, w->deadline, &w->error);
@@ -121,6 +122,7 @@ void node_txn_write(void *self, struct region_write *w)
                                        .deadline = w->deadline,
                                        .when_full = true,
                                        .continues_batch = w->continues_batch,
+                                       .is_charged = w->is_charged,
                                        .zone = w->zone,
                                        .done = written };
     struct err *e = &p->region.error;
@@ -164,7 +166,7 @@ static void get_ended(struct txn_read *r, err_t rc, const struct err *e,
     struct plain_read *p = container_of(r, struct plain_read, read);
     struct region_read *q = p->get;
     q->hint = *hint;
-    q->backoff_ms = txn_backoff_ms(rc);
+    q->backoff_ms = txn_read_backoff_ms(r, rc);
     if (rc != ERR_OK)
         q->rc = err_set(&q->error, rc, "%s", e->msg);
     free(p);
@@ -200,7 +202,7 @@ static void scan_ended(struct txn_read *r, err_t rc, const struct err *e,
     struct region_scan *s = p->scan;
     s->rc = rc == ERR_OK ? rc : err_set(&s->error, rc, "%s", e->msg);
     s->hint = *hint;
-    s->backoff_ms = txn_backoff_ms(rc);
+    s->backoff_ms = txn_read_backoff_ms(r, rc);
     s->more = r->next.len > 0;
     s->next = r->next;
     free(p);

@@ -229,6 +229,7 @@ static void rows_taken(struct txn_read *r, err_t rc, uint64_t applied, struct er
 static void got(struct region_read *q)
 {
     struct txn_read *r = container_of(q, struct txn_read, get);
+    r->backoff_ms = q->backoff_ms;
     err_t rc = q->rc == ERR_NOT_FOUND ? ERR_OK : q->rc;
     if (q->rc == ERR_OK)
         rc = take_row(r, q->key, q->version, buf_bytes(&r->value));
@@ -241,6 +242,7 @@ static void got(struct region_read *q)
 static void scanned(struct region_scan *s)
 {
     struct txn_read *r = container_of(s, struct txn_read, scan);
+    r->backoff_ms = s->backoff_ms;
     if (s->rc == ERR_OK && s->more)
         must_append(&r->next, buf_bytes(&s->next));
     buf_free(&s->next);
@@ -279,8 +281,10 @@ static void start(struct txn_read *r)
     buf_clear(&r->next);
     buf_clear(&r->value);
     buf_clear(&r->overdue_keys);
+    struct region_context context = r->context;
+    r->context.is_charged = false; /* a read is charged once, however often it begins again */
     if (!r->scans) {
-        r->get = (struct region_read){ .context = r->context,
+        r->get = (struct region_read){ .context = context,
                                        .cas = true,
                                        .ns = r->args.ns,
                                        .key = r->args.start,
@@ -290,7 +294,7 @@ static void start(struct txn_read *r)
         region_get(regions, &r->get);
         return;
     }
-    r->scan = (struct region_scan){ .context = r->context,
+    r->scan = (struct region_scan){ .context = context,
                                     .args = r->args,
                                     .deadline = r->deadline,
                                     .row = take_row,

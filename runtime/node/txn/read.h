@@ -57,6 +57,7 @@ struct txn_read {
     struct txn_pause pause;
     struct storage_deleted deleted;
     struct storage_history *history; /* open while a scan runs, if it needs that */
+    uint32_t backoff_ms;             /* of the last get or scan */
     union {
         struct region_read get;
         struct region_scan scan;
@@ -71,4 +72,10 @@ bool txn_read_stamp_is_old(const struct txn_read *r);
 static inline uint32_t txn_backoff_ms(err_t rc)
 {
     return rc == ERR_SERVER_IS_BUSY ? TXN_BACKOFF_MS : 0;
+}
+
+/* The same for a read, whose region may have asked for a longer one. */
+static inline uint32_t txn_read_backoff_ms(const struct txn_read *r, err_t rc)
+{
+    return rc == ERR_SERVER_IS_BUSY && r->backoff_ms != 0 ? r->backoff_ms : txn_backoff_ms(rc);
 }

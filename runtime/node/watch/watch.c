@@ -175,6 +175,8 @@ struct node_watches *node_watches_new(struct node *n, struct kv *kv, struct node
         .kv = kv,
         .txn = txn,
         .limits = node_txn_limits(txn),
+        .of_regions.weights = region_quotas(n->regions),
+        .whole.weights = region_quotas(n->regions),
         .observer = { .changed = changed },
         .ring = { .bytes_max = config_watch_memory(&n->config), .dropped = dropped },
         .timer = { .fire = watch_wait_fired },

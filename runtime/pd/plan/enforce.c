@@ -504,6 +504,7 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
     /* a view in slices that is older than the table says nothing about it */
     bool awaits_plan = pd->revisions.awaits_plan || (s->table != NULL && tally == NULL);
     value_put_map(ret);
+    pd_shares_describe(pd, ret);
     value_set_bool(ret, "in_force",
                    digest == in_force && s->held[0] == '\0' && !s->unsaved && !awaits_plan &&
                        (s->offered || s->table == NULL));

@@ -469,6 +469,7 @@ static void plan_done(void *user, const struct pd_plan *plan)
         start_timer(pd, SOON_NS); /* this node is about to load the revision in force */
         return;
     }
+    pd_shares_obey(pd, plan);
     pd_guards_obey(pd, plan->verdict);
     /* If other rules come into force, the proposals are outdated. The next plan follows at once. */
     bool is_outdated = plan->rules != NULL && pd_enforce_offer(pd, buf_bytes(plan->rules));
@@ -549,6 +550,7 @@ void pd_run_policy(struct env_timer *timer)
     if (pd->has_policy) {
         struct pd_view view = pd_view_for_plan(pd);
         view.lent_regions = view.has_stable_regions ? NULL : pd->region_views.items;
+        view.quota_question = pd_shares_question(pd);
         view.question = pd_guards_question(pd);
         pd->planning = true;
         pd->policy.plan(pd->policy.self, &view, plan_done, pd);

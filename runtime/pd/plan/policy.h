@@ -189,6 +189,9 @@ struct pd_view {
     const struct value *trial;
     /* For lua/lib/guards.lua, which runs after the plan if it `is_due`, or the scripts are new. May be NULL. */
     const struct value *question;
+    const struct value *quota_question; /* for lua/lib/quotas.lua; NULL: it does not run */
+    bool
+        is_for_quotas; /* nothing else runs, and the view has no regions. It may overlap with a plan */
 };
 
 enum pd_kind {
@@ -236,6 +239,8 @@ struct pd_plan {
     const struct value *unmet_rules;
     const struct value
         *verdict; /* a map that answers pd_view.question; NULL: the guards did not run */
+    const struct value
+        *quotas; /* answers pd_view.quota_question, or has an `error`; NULL: not run */
 };
 
 struct pd_policy {

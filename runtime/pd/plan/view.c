@@ -291,6 +291,11 @@ static struct pd_view make_recent_view(struct pd *pd, bool with_gateways)
     return view;
 }
 
+struct pd_view pd_view_without_regions(struct pd *pd)
+{
+    return make_view(pd, WITHOUT_GATEWAYS, /* first */ 0, /* max */ 0);
+}
+
 struct pd_view pd_view_for_plan(struct pd *pd)
 {
     return make_recent_view(pd, WITHOUT_GATEWAYS);

@@ -32,6 +32,7 @@
     X(PD_RECORD_REPLICAS, pd_replicas_record)                                                      \
     X(PD_RECORD_RULES, pd_enforce_record)                                                          \
     X(PD_RECORD_REVISIONS, pd_revision_record)                                                     \
+    X(PD_RECORD_QUOTAS, pd_quotas_record)                                                          \
     X(PD_RECORD_GUARDS, pd_guards_record)                                                          \
     X(PD_RECORD_APPS, pd_app_record)                                                               \
     X(PD_RECORD_REGIONS, pd_region_record)

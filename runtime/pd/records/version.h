@@ -71,7 +71,8 @@ enum {
     PD_VERSION_LATE_IDS = 7,     /* more than 10,000 namespaces, with the dropped ones */
     PD_VERSION_SET_TRIALS = 7,   /* earlier PD leaders ignore the trial of a parameter */
     PD_VERSION_WRITE_STOP = 7,   /* earlier stores ignore a stop of writes */
-    PD_VERSION_TENANTS = 7, /* stores report batches over namespaces, and gateways their load */
+    PD_VERSION_TENANTS =
+        7, /* quotas; stores report batches over namespaces, and gateways their load */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

@@ -218,6 +218,7 @@ err_t region_stats_open(struct region_store *rs, struct err *e)
 void region_stats_close(struct region_store *rs)
 {
     tally_free(&rs->tally);
+    quota_free_all(&rs->quotas);
     free(rs->reservoir.samples);
     free(rs->reservoir.sorted);
     rs->reservoir.samples = NULL;

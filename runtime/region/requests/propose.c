@@ -692,7 +692,8 @@ static err_t check_limits(struct region *r, struct region_write *w)
             "(deletes and reads are served)",
             rs->config.disk_reserve_percent);
     }
-    return region_throttle_admit(r, w);
+    err_t rc = region_admit_write(rs, w, /* grows */ !is_accepted_when_full(w));
+    return rc == ERR_OK ? region_throttle_admit(r, w) : rc;
 }
 
 /* No write waits for the turn of an earlier one (throttle.h). It passes those of other namespaces. */

@@ -488,6 +488,8 @@ void region_get(struct region_store *rs, struct region_read *q)
     bool is_new_enough = false;
     if (rc == ERR_OK)
         rc = check_may_answer(r, &q->context, &is_new_enough, &q->hint, &q->error);
+    if (rc == ERR_OK && q->context.is_charged)
+        rc = region_admit(rs, q->ns, /* ops */ 1, /* flags */ 0, &q->backoff_ms, &q->error);
     if (rc != ERR_OK) {
         q->rc = rc;
         q->done(q);
@@ -565,6 +567,8 @@ static void scan_done(struct env_job *job)
     s->rc = lane_ended(&s->wait, s->rc, &s->hint, &s->error);
     set_next(s);
     count_reads(r, s->args.ns, s->context.zone, s->rows, s->row_bytes);
+    if (s->context.is_charged && s->rows > 1)
+        quota_charge(quota_of(&rs->quotas, s->args.ns), (double)s->rows - 1, /* seconds */ 0);
     if (s->rows > 0) {
         rs->traffic.row_count += s->rows;
         rs->traffic.row_bytes += s->row_bytes;
@@ -606,6 +610,14 @@ static void continue_scan(struct region_wait *w, err_t rc)
     s->done(s);
 }
 
+err_t region_admit_scan(struct region_store *rs, struct region_scan *s)
+{
+    double rate = quota_of(&rs->quotas, s->args.ns)->rates[QUOTA_OPS].limit;
+    if (rate > 0 && rate < s->args.limit)
+        s->args.limit = (uint32_t)rate;
+    return region_admit(rs, s->args.ns, /* ops */ 1, /* flags */ 0, &s->backoff_ms, &s->error);
+}
+
 void region_scan(struct region_store *rs, struct region_scan *s)
 {
     struct region *r = NULL;
@@ -624,6 +636,8 @@ void region_scan(struct region_store *rs, struct region_scan *s)
     bool is_new_enough = false;
     if (rc == ERR_OK)
         rc = check_may_answer(r, &s->context, &is_new_enough, &s->hint, &s->error);
+    if (rc == ERR_OK && s->context.is_charged)
+        rc = region_admit_scan(rs, s);
     if (rc != ERR_OK) {
         s->rc = rc;
         s->done(s);

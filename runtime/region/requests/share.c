@@ -90,6 +90,53 @@ err_t region_share_check(struct region *r, struct region_write *w)
     return region_share_refuse(w);
 }
 
+struct quotas *region_quotas(struct region_store *rs)
+{
+    return &rs->quotas;
+}
+
+/* Without limits it does not even read the clock. */
+static err_t check_quota(struct region_store *rs, struct quota *q, unsigned flags,
+                         uint32_t *backoff_ms, struct err *e)
+{
+    return q->is_listed || rs->quotas.has_weights
+               ? quota_check(q, flags, env_now(rs->env), backoff_ms, e)
+               : ERR_OK;
+}
+
+err_t region_admit(struct region_store *rs, uint32_t ns, uint32_t ops, unsigned flags,
+                   uint32_t *backoff_ms, struct err *e)
+{
+    struct quota *q = quota_of(&rs->quotas, ns);
+    err_t rc = check_quota(rs, q, flags, backoff_ms, e);
+    if (rc == ERR_OK)
+        quota_charge(q, ops, /* seconds */ 0);
+    else
+        tally_add(&rs->tally, ns, TALLY_REFUSALS, 1);
+    return rc;
+}
+
+/* Another store passes on restored rows like the writes of clients. */
+static bool is_charged(const struct region_write *w, const struct command *c)
+{
+    return w->is_charged && c->kind != COMMAND_ROW;
+}
+
+err_t region_admit_write(struct region_store *rs, struct region_write *w, bool grows)
+{
+    unsigned flags =
+        (grows ? QUOTA_GROWS : 0) | (!grows || w->continues_batch ? QUOTA_GOES_FIRST : 0);
+    err_t rc = ERR_OK;
+    for (const struct command *c = w->commands; c < w->commands + w->count && rc == ERR_OK; c++)
+        if (is_charged(w, c))
+            rc = check_quota(rs, quota_of(&rs->quotas, c->namespace_id), flags, &w->backoff_ms,
+                             &w->error);
+    for (const struct command *c = w->commands; c < w->commands + w->count && rc == ERR_OK; c++)
+        if (is_charged(w, c))
+            quota_charge(quota_of(&rs->quotas, c->namespace_id), 1, /* seconds */ 0);
+    return rc;
+}
+
 err_t region_share_refuse(struct region_write *w)
 {
     return err_set(&w->error, ERR_SERVER_IS_BUSY,
@@ -161,7 +208,8 @@ bool region_share_enter(struct region *r, struct region_write *w, uint64_t windo
     uint64_t id = r->serial << 32 | w->ns;
     if (window == UINT64_MAX || w->window != 0 || w->is_urgent)
         return true;
-    if (pool_held(&r->rs->shares.windows, id) >= window ||
+    double held = (double)pool_held(&r->rs->shares.windows, id);
+    if (held >= (double)window * quota_weight(&r->rs->quotas, w->ns) ||
         (w->ns == r->rs->shares.resting && is_bulk(w)))
         return false;
     w->window = id;

@@ -4,7 +4,7 @@
  *                                               '------ a window -----'
  *
  * From the log on, no write can pass another. So while several namespaces write to this store, each has only a window
- * of bytes there for each region. Its other writes wait in the queue. A namespace that is alone has no window.
+ * of bytes there for each region, times its weight. Its other writes wait in the queue. One that is alone has none.
  *
  * Bulk work (large writes and long scans) also keeps the CPUs busy. So beside another writer it *rests* after a full
  * window or a large page, twice as long as it has worked. Only one namespace rests, so two bulk loads take turns.

@@ -338,6 +338,7 @@ void script_policy_free(struct script_plan *plan)
     value_free(plan->failed_rules);
     value_free(plan->unmet_rules);
     value_free(plan->verdict);
+    value_free(plan->quotas);
     *plan = (struct script_plan){ 0 };
 }
 

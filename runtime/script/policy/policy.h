@@ -15,7 +15,7 @@ struct script_plan {
     struct buf notes, error;
     struct buf rules; /* a copy, because the bundle may be freed before the plan is handled */
     bool has_rules;
-    struct value *failed_rules, *unmet_rules, *verdict;
+    struct value *failed_rules, *unmet_rules, *verdict, *quotas;
 };
 
 /* Runs the policy. Sets all fields of `ret` except pd.elapsed_ns. The caller frees `ret` with script_policy_free(). */
@@ -24,6 +24,10 @@ void script_policy_plan(struct script_bundle *b, const struct script_stop *stop,
 /* Runs the guards after a plan, with a budget of their own, and sets its verdict. They cannot fail the plan. */
 void script_policy_judge(struct script_bundle *b, const struct script_stop *stop, struct view *view,
                          const struct value *question, struct script_plan *plan);
+/* The same for the quotas, before the guards or without a plan. */
+void script_policy_set_quotas(struct script_bundle *b, const struct script_stop *stop,
+                              struct view *view, const struct value *question,
+                              struct script_plan *plan);
 /* Returns false for a full copy of the scripts of an earlier version. */
 bool script_policy_has_guards(const struct script_sources *sources);
 void script_policy_free(struct script_plan *plan);

@@ -1,0 +1,194 @@
+#include "quotas.h"
+
+#include <math.h>
+
+#include "base/duration.h"
+#include "base/hlc.h"
+#include "base/must.h"
+#include "base/pb.h"
+#include "env/marks.h"
+#include "env/thread_cpu.h"
+#include "fields/pdpb.h"
+#include "node_int.h"
+#include "pd/version.h"
+
+#define PACE_NS  (90 * MS)
+#define COUNT_NS (500 * MS)           /* a heartbeat that comes sooner repeats the last usage */
+#define FRESH_NS (3 * SECOND)         /* for which a share counts */
+static const double SHARE_MAX = 1.1;  /* of the limit: the policy may make up for what was lost */
+static const double IDLE_LEAST = 0.2; /* of its time; a loop that waits less is saturated */
+static const char *const rate_names[] = { [QUOTA_OPS] = "ops_per_s", [QUOTA_CORES] = "cores" };
+
+static const struct value *rows_of(const struct node *n, const char *list)
+{
+    return pd_quotas_rows(&node_pd_client_metadata(n->pd_client)->quotas.lists, list);
+}
+
+/* ---- Limits ---- */
+
+/* 0 is no limit. Returns true if it was lowered. */
+static bool lower(double *limit, const struct value *row, const char *name)
+{
+    double x = value_get_number(row, name, 0);
+    bool is_lower = x > 0 && (*limit == 0 || x < *limit);
+    *limit = is_lower ? x : *limit;
+    return is_lower;
+}
+
+static void apply_rows(struct node *n, const char *list, bool are_throttles)
+{
+    const struct value *rows = rows_of(n, list);
+    struct quotas *all = region_quotas(n->regions);
+    for (size_t i = 0; i < rows->count; i++) {
+        const struct value *row = &rows->items[i];
+        uint32_t id = (uint32_t)value_get_u64(row, "id", 0);
+        const struct storage_namespace *ns = node_pd_client_namespace_by_id(n->pd_client, id);
+        if ((ns != NULL && ns->restoring) ||
+            value_get_u64(row, "until_ms", UINT64_MAX) <= hlc_physical(region_hlc(n->regions)))
+            continue;
+        struct quota *q = quota_of(all, id);
+        struct bytes name = value_get_bytes(row, "name", BYTES("its quota"));
+        if (!are_throttles)
+            snprintf(q->name, sizeof q->name, "%.*s", (int)name.len, (const char *)name.data);
+        q->is_listed = true;
+        q->is_full |= value_get_bool(row, "is_full", false);
+        all->has_weights |= lower(&q->weight, row, "weight") && q->weight != 1;
+        for (int rate = 0; rate < QUOTA_PACE; rate++)
+            if (lower(&q->rates[rate].limit, row, rate_names[rate]))
+                q->rates[rate].is_throttle = are_throttles;
+    }
+}
+
+static void apply_shares(struct quotas *all, struct bytes packed, uint64_t now)
+{
+    struct value *rows = NULL;
+    bool is_list = value_unpack(packed, &rows, NULL) == ERR_OK && rows->kind == VALUE_LIST;
+    for (size_t i = 0; is_list && i < rows->count; i++) {
+        struct quota *q = map_get_u64(&all->by_ns, value_get_u64(&rows->items[i], "id", 0));
+        if (q == NULL)
+            continue;
+        q->shared_at = now;
+        for (int rate = 0; rate < QUOTA_PACE; rate++)
+            q->rates[rate].share = value_get_number(&rows->items[i], rate_names[rate], 0);
+    }
+    value_free(rows);
+}
+
+void node_quotas_update(struct node *n, struct bytes response)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    struct quotas *all = region_quotas(n->regions);
+    uint64_t now = all->updated_at = env_now(n->env);
+    double stores = 0;
+    for (size_t i = 0; i < m->store_count; i++)
+        stores += m->stores[i].desired_state != PD_STORE_REMOVED;
+    all->has_weights = false;
+    map_for_each(entry, &all->by_ns) {
+        struct quota *q = entry->value;
+        q->is_listed = q->is_full = false;
+        q->weight = q->rates[QUOTA_OPS].limit = q->rates[QUOTA_CORES].limit = 0;
+    }
+    apply_rows(n, "namespaces", /* are_throttles */ false);
+    apply_rows(n, "throttles", /* are_throttles */ true);
+    for (struct bytes packed;
+         pd_next_item(&response, PB_STORE_HEARTBEAT_RESPONSE_SHARES, &packed) &&
+         !env_rare(n->env, ENV_MARK_SHARES_LOST);)
+        apply_shares(all, packed, now);
+    map_for_each(entry, &all->by_ns) {
+        struct quota *q = entry->value;
+        /* The load may have come here since an old share was chosen. */
+        for (struct quota_bucket *b = q->rates; b < q->rates + QUOTA_PACE; b++)
+            b->per_s = b->share > 0 && now - q->shared_at < FRESH_NS
+                           ? fmin(b->share, SHARE_MAX * b->limit)
+                           : fmin(fmax(b->share, b->limit / fmax(stores, 1)), b->limit);
+    }
+}
+
+void node_quotas_tick(struct node *n)
+{
+    struct quotas *all = region_quotas(n->regions);
+    uint64_t now = env_now(n->env), passed = now - all->paced_at;
+    if (all->updated_at == 0 || now - all->updated_at > SECOND)
+        node_quotas_update(n, /* response */ BYTES(""));
+    if (passed < PACE_NS)
+        return;
+    uint64_t idle_ns = all->has_weights ? env_loop_idle(n->env) : 0;
+    bool is_saturated = all->has_weights && all->idle_ns != 0 &&
+                        ((double)(idle_ns - all->idle_ns) < IDLE_LEAST * (double)passed ||
+                         env_rare(n->env, ENV_MARK_LOOP_SATURATED));
+    quota_pace(all, (double)passed / SECOND, is_saturated);
+    all->idle_ns = idle_ns;
+    all->paced_at = now;
+}
+
+/* ---- Usage ---- */
+
+void node_quotas_put_usage(struct node *n, struct buf *heartbeat)
+{
+    struct quotas *all = region_quotas(n->regions);
+    const struct value *users = rows_of(n, "users");
+    struct value usage = { .kind = VALUE_MAP }, *rows = value_set_list(&usage, "namespaces");
+    struct buf packed = { 0 };
+    if (env_now(n->env) - all->counted_at >= COUNT_NS)
+        quota_end_count(all, env_now(n->env));
+    map_for_each(entry, &all->by_ns) {
+        const struct quota *q = entry->value;
+        /* Of the others, the guards want to know the busiest. */
+        if ((q->used.ops + q->used.seconds + q->used.full == 0 && !q->used.is_limited) ||
+            (!q->is_listed && map_get_u64(&region_tally(n->regions)->rows, entry->id) == NULL))
+            continue;
+        struct value *row = value_add_map(rows);
+        value_set_number(row, "namespace", (double)entry->id);
+        value_set_number(row, "ops_per_s", q->used.ops);
+        value_set_number(row, "cores", q->used.seconds);
+        value_set_number(row, "refused_per_s", q->used.refused);
+        value_set_number(row, "full_per_s", q->used.full);
+        value_set_bool(row, "is_limited", q->used.is_limited);
+    }
+    bool has_rows = rows->count + users->count > 0;
+    rows = value_set_list(&usage, "users");
+    for (size_t i = 0; i < users->count; i++) {
+        struct bytes name = value_get_bytes(&users->items[i], "name", BYTES(""));
+        struct value *row = value_add_map(rows);
+        value_put_bytes(value_set(row, "name"), name);
+        value_set_u64(row, "connections", n->hooks->connections_of(n, name));
+    }
+    if (has_rows && node_pd_client_version(n->pd_client) >= PD_VERSION_TENANTS)
+        must(value_pack(&usage, &packed));
+    pb_append_bytes(heartbeat, PB_STORE_HEARTBEAT_REQUEST_QUOTA_USAGE, buf_bytes(&packed));
+    value_put_nil(&usage);
+    buf_free(&packed);
+}
+
+/* ---- Connections ---- */
+
+uint64_t node_quotas_connections(const struct node *n, struct bytes user, struct err *e)
+{
+    const struct value *rows = rows_of(n, "users");
+    for (size_t i = 0; i < rows->count; i++) {
+        const struct value *row = &rows->items[i];
+        if (!bytes_equal(value_get_bytes(row, "name", BYTES("")), user))
+            continue;
+        const struct pd_user *known =
+            pd_users_find(&node_pd_client_metadata(n->pd_client)->users, user);
+        if (known == NULL || (known->rights & PD_RIGHT_ADMIN) != 0)
+            break;
+        uint64_t limit = value_get_u64(row, "connections", UINT64_MAX);
+        struct bytes file = value_get_bytes(row, "file", BYTES("its quota"));
+        err_set(e, ERR_RESOURCE_EXHAUSTED,
+                "the user is at its limit of %llu connections to this node (%.*s): close some, or "
+                "raise the limit",
+                (unsigned long long)limit, (int)file.len, (const char *)file.data);
+        return limit;
+    }
+    return UINT64_MAX;
+}
+
+err_t node_quotas_admit_user(void *node, struct bytes user, struct err *e)
+{
+    const struct node *n = node;
+    uint64_t limit = node_quotas_connections(n, user, e);
+    return limit == UINT64_MAX || n->hooks->connections_of(n, user) < limit
+               ? ERR_OK
+               : ERR_RESOURCE_EXHAUSTED;
+}
