@@ -86,14 +86,19 @@ static bool has_pauses(const struct run_plan *plan)
     return plan->seed % 29 >= 24;
 }
 
+static bool has_quotas(const struct run_plan *plan)
+{
+    return plan->load != NULL ? side_kind_named(plan->load) == SIDE_QUOTAS : plan->seed % 31 == 29;
+}
+
 static bool has_scripts(const struct run_plan *plan)
 {
-    return plan->seed % 19 >= 17;
+    return plan->seed % 19 >= 17 || (plan->load != NULL && has_quotas(plan) && plan->seed % 4 == 3);
 }
 
 static bool has_greedy_tenant(const struct run_plan *plan)
 {
-    return plan->load != NULL ? side_kind_named(plan->load) == SIDE_GREEDY
+    return plan->load != NULL ? side_kind_named(plan->load) == SIDE_GREEDY || has_quotas(plan)
                               : plan->seed % 31 / 3 == 9;
 }
 
@@ -120,6 +125,8 @@ static void add_side_loads(struct run *r, struct prng prng)
         side_loads_keep_only(r->side, side_kind_named(r->plan->load));
     if (has_greedy_tenant(r->plan))
         side_loads_add_greedy(r->side);
+    if (has_quotas(r->plan))
+        side_loads_add_quotas(r->side);
     if (has_switchovers(r->plan))
         side_loads_add_switchover(r->side);
     /* a rule may leave a region one voter; the policies publish their own table of rules */
@@ -369,6 +376,7 @@ static void check_after_faults(struct run *r)
     if (!wait_until_undrained(r))
         fail(r, "after all faults ended, a store cannot be undrained");
     side_loads_resume_writes(r->side);
+    side_loads_lift_quotas(r->side);
     sim_cluster_run(r->cluster, r->plan->is_short ? settle_ns / 4 : settle_ns);
     workload_stop(r->load);
     if (!wait_until_idle(r))

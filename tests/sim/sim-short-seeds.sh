@@ -10,6 +10,7 @@ simulate() { "${FLOTILLA:-build/release/bin/flotilla}" sim --short --jobs "${JOB
 simulate --seeds 8
 simulate --load tours --seeds 8
 simulate --load greedy --seeds 6
+simulate --load quotas --seeds 6
 simulate --load switchover --seeds 6
 simulate --load changes --seeds 3
 simulate --storm --seeds 30

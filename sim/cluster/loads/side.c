@@ -8,6 +8,7 @@
 #include "bank.h"
 #include "base/late_slots.h"
 #include "base/must.h"
+#include "command.h"
 #include "decode/message.h"
 #include "pd/pd.h"
 #include "proto/pdpb.h"
@@ -18,10 +19,10 @@
 const char *side_kind_name(enum side_kind kind)
 {
     static const char *const names[] = {
-        "batches", "eventual",     "assertions", "drops",     "settings", "users",     "rules",
-        "policy",  "transactions", "calls",      "watches",   "solo",     "edges",     "waits",
-        "apps",    "library",      "http",       "sweeps",    "backups",  "snapshots", "redis",
-        "tours",   "changes",      "greedy",     "switchover"
+        "batches", "eventual",     "assertions", "drops",      "settings", "users",     "rules",
+        "policy",  "transactions", "calls",      "watches",    "solo",     "edges",     "waits",
+        "apps",    "library",      "http",       "sweeps",     "backups",  "snapshots", "redis",
+        "tours",   "changes",      "greedy",     "switchover", "quotas"
     };
     return names[kind];
 }
@@ -242,6 +243,34 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
     return ok;
 }
 
+void side_push_app(struct side_load *load, const char *ns, const char *const *names,
+                   const char *const *texts, size_t count)
+{
+    err_t rc = ERR_UNAVAILABLE;
+    for (unsigned tries = 0; rc != ERR_OK && tries < 20; tries++) {
+        struct value *arguments = value_new(VALUE_MAP);
+        value_set_text(arguments, "namespace", ns);
+        struct value *files = value_set(arguments, "files"), *file;
+        value_put_list(files);
+        for (size_t i = 0; i < count; i++) {
+            if (texts[i] == NULL)
+                continue;
+            char name[32];
+            snprintf(name, sizeof name, "procedures/%s.lua", names[i]);
+            value_put_map(file = value_add(files));
+            value_set_text(file, "name", name);
+            value_set_text(file, "text", texts[i]);
+        }
+        struct sim_command *push =
+            sim_command_start(load->cluster, side_random_node(load), "app.push", arguments);
+        do
+            sim_cluster_run(load->cluster, SECOND);
+        while (!sim_command_has_ended(push));
+        rc = push->rc;
+        sim_command_free(push);
+    }
+}
+
 struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8_t room[16])
 {
     static const enum side_kind users[] = { SIDE_BATCHES, SIDE_EVENTUAL, SIDE_ASSERTIONS,
@@ -288,6 +317,7 @@ static void record_change(void *user, const struct txn_change *change)
     if (change->ns == SIDE_NS_BANK)
         bank_apply(s->bank, change);
     side_greedy_apply(s->loads[SIDE_GREEDY], change);
+    side_quotas_apply(s->loads[SIDE_QUOTAS], change);
     side_switchover_apply(s->loads[SIDE_SWITCHOVER], change);
     if (change->stamp <= s->steps.stamp || change->ns > SIDE_NS_LAST)
         return;
@@ -327,7 +357,8 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
         &side_users,   &side_rules,    &side_policy,     &side_txn,     &side_calls,
         &side_watch,   &side_solo,     &side_edges,      &side_waits,   &side_apps,
         &side_library, &side_http,     &side_sweeps,     &side_backups, &side_snapshots,
-        &side_redis,   &side_tours,    &side_changes,    &side_greedy,  &side_switchover
+        &side_redis,   &side_tours,    &side_changes,    &side_greedy,  &side_switchover,
+        &side_quotas
     };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
@@ -348,7 +379,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
     if (s->is_short)
         choose_loads(s, &prng);
     s->absent |= 1u << SIDE_TOURS; /* drops and backups must know all namespaces */
-    s->absent |= 1u << SIDE_GREEDY | 1u << SIDE_SWITCHOVER;
+    s->absent |= 1u << SIDE_GREEDY | 1u << SIDE_SWITCHOVER | 1u << SIDE_QUOTAS;
     s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
     s->merges = prng_chance(&prng, 1, 3);
     s->bank = bank_new();

@@ -25,6 +25,7 @@
  *   changes      a backup and the changes since give each later moment, also in a standby      side_changes.c
  *   greedy       a tenant that fills all pools stops no other; a refused write has no effect   side_greedy.c
  *   switchover   after a stop of writes, nothing is acknowledged above the stores' barrier     side_switchover.c
+ *   quotas       rates hold, a full namespace only shrinks, and no limit is lost               side_quotas.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once
@@ -73,6 +74,7 @@ enum side_kind {
     SIDE_CHANGES,
     SIDE_GREEDY,     /* only after side_loads_add_greedy() */
     SIDE_SWITCHOVER, /* only after side_loads_add_switchover() */
+    SIDE_QUOTAS,     /* only after side_loads_add_quotas() */
     SIDE_KINDS
 };
 const char *side_kind_name(enum side_kind kind);
@@ -93,6 +95,7 @@ void side_loads_keep_only(struct side_loads *s, enum side_kind kind);
 void side_loads_leave_out(struct side_loads *s, enum side_kind kind);
 void side_loads_add_greedy(struct side_loads *s);     /* in place of SIDE_APPS */
 void side_loads_add_switchover(struct side_loads *s); /* with the loads that can bear it */
+void side_loads_add_quotas(struct side_loads *s);     /* after side_loads_add_greedy() */
 /* Gives a node, before it starts, pools that this load can fill. */
 void side_greedy_limit(struct config *config, struct prng prng);
 /* Makes the disks of these nodes nearly full, and no others: a bit for each. Call it with 0 when the faults end. */
@@ -108,6 +111,8 @@ struct bytes side_loads_before_fault(struct side_loads *s);
 struct tracker *side_loads_tracker(struct side_loads *s);
 /* Ends a stop of writes. Call it when all faults have ended. It runs the cluster. */
 void side_loads_resume_writes(struct side_loads *s);
+/* The same for quotas. */
+void side_loads_lift_quotas(struct side_loads *s);
 /* Runs the final checks. Call it when all faults have ended, and no client writes. */
 void side_loads_finish(struct side_loads *s, struct workload *workload);
 /* Cuts some nodes from region 1, checks that they serve their keys, and ends the cut. Call it last. */

@@ -8,7 +8,6 @@
 
 #include "base/must.h"
 #include "base/txn_wire.h"
-#include "command.h"
 #include "decode/message.h"
 #include "net/status.h"
 #include "proto/txnpb.h"
@@ -130,31 +129,6 @@ static void send(struct greedy *g, struct slot *s, uint32_t ns, enum kind kind, 
     net_ask(sim_cluster_client_env(g->load.cluster, 0), &s->ask);
 }
 
-static void push_app(struct side_load *load, const char *ns)
-{
-    err_t rc = ERR_UNAVAILABLE;
-    for (unsigned tries = 0; rc != ERR_OK && tries < TRIES; tries++) {
-        struct value *arguments = value_new(VALUE_MAP);
-        value_set_text(arguments, "namespace", ns);
-        struct value *files = value_set(arguments, "files"), *file;
-        value_put_list(files);
-        for (enum kind kind = CALL; kind <= WAIT; kind++) {
-            char name[32];
-            snprintf(name, sizeof name, "procedures/%s.lua", names[kind]);
-            value_put_map(file = value_add(files));
-            value_set_text(file, "name", name);
-            value_set_text(file, "text", app[kind]);
-        }
-        struct sim_command *push =
-            sim_command_start(load->cluster, side_random_node(load), "app.push", arguments);
-        do
-            sim_cluster_run(load->cluster, SECOND);
-        while (!sim_command_has_ended(push));
-        rc = push->rc;
-        sim_command_free(push);
-    }
-}
-
 /* ---- During the faults ---- */
 
 void side_greedy_limit(struct config *config, struct prng prng)
@@ -168,7 +142,7 @@ void side_loads_add_greedy(struct side_loads *s)
     struct side_load *load = s->loads[SIDE_GREEDY];
     s->absent = (s->absent | 1u << SIDE_APPS) & ~(1u << SIDE_GREEDY);
     (void)replicas_split_at(load->cluster, bytes_from((uint8_t[]){ 0, 0, 0, GREEDY, 'm' }, 5));
-    push_app(load, "apps");
+    side_push_app(load, "apps", names, app, KINDS);
 }
 
 void side_greedy_fill_disks(struct sim_cluster *c, uint64_t nodes)
@@ -266,7 +240,7 @@ static void finish(struct side_load *load)
     const uint64_t fast = MS / 50, slow = 20 * MS;
     char light[16];
     snprintf(light, sizeof light, "side%u", LIGHT);
-    push_app(load, light);
+    side_push_app(load, light, names, app, KINDS);
     (void)replicas_split_at(c,
                             bytes_from((uint8_t[]){ 0, 0, 0, GREEDY, 'm' }, 5)); /* after a merge */
     sim_cluster_give_time(c);

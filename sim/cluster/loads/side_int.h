@@ -54,7 +54,7 @@ struct side_ops {
 extern const struct side_ops side_batches, side_eventual, side_assertions, side_drops,
     side_settings, side_users, side_rules, side_policy, side_txn, side_calls, side_watch, side_solo,
     side_edges, side_waits, side_apps, side_library, side_http, side_sweeps, side_backups,
-    side_snapshots, side_redis, side_tours, side_changes, side_greedy, side_switchover;
+    side_snapshots, side_redis, side_tours, side_changes, side_greedy, side_switchover, side_quotas;
 
 struct side_load {
     const struct side_ops *ops;
@@ -118,6 +118,9 @@ void side_wait(struct side_load *load);
  * minute. */
 bool side_insist(struct side_load *load, void (*send)(struct side_load *load, size_t item),
                  size_t item);
+/* Pushes the procedures whose text is not NULL. It runs the cluster. */
+void side_push_app(struct side_load *load, const char *ns, const char *const *names,
+                   const char *const *texts, size_t count);
 /* Returns the last field `number` of a message; {0}: it has none. */
 struct pb_field side_field(struct bytes message, uint32_t number);
 /* Returns what the clients, callers or watchers of SIDE_NS_TXN need. `sends` gets the load. */
@@ -128,6 +131,7 @@ struct sim_txn_host side_txn_host(struct side_load *load,
 void side_redis_apply(struct side_load *load, const struct txn_change *change);
 void side_greedy_apply(struct side_load *load,
                        const struct txn_change *change); /* in any namespace */
+void side_quotas_apply(struct side_load *load, const struct txn_change *change);
 void side_switchover_apply(struct side_load *load, const struct txn_change *change);
 /* Takes a request of any load that has got the status OK. */
 void side_switchover_note_ok(struct side_load *load, uint16_t method, uint64_t sent_at);

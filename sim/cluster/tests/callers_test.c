@@ -12,6 +12,7 @@
 #include "net/rpc.h"
 #include "net/status.h"
 #include "node/sim_http.h"
+#include "pd/quotas.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "txn/limits.h"
@@ -732,6 +733,104 @@ TEST(queue_of_http_requests_serves_a_burst_and_refuses_an_overload_early)
     CHECK(done > OFFERED);
     CHECK_EQ(end_command(begin_count(leader)), OFFERED + (int)done + 2);
     sim_cluster_free(cluster);
+}
+
+/* ---- Quotas. Without the Lua policies each store has a third of a rate ---- */
+
+static void set_quota(double ops_per_s, bool is_full)
+{
+    unsigned node;
+    struct err e;
+    struct value table = { .kind = VALUE_MAP },
+                 *row = value_add_map(value_set_list(&table, "namespaces"));
+    value_set_number(row, "id", NS);
+    value_set_text(row, "name", "quotas/q.lua");
+    value_set_number(row, "ops_per_s", STORES * ops_per_s);
+    value_set_bool(row, "is_full", is_full);
+    CHECK(replicas_find_system_leader(cluster, &node));
+    CHECK_OK(pd_quotas_set(node_pd(sim_cluster_node(cluster, node)), &table, &e), e);
+    value_put_nil(&table);
+    sim_cluster_run(cluster, 2 * SECOND);
+}
+
+static const char *ask_redis(const char *commands)
+{
+    begin_redis(other, commands);
+    return end_incr(TIMEOUT_S + 2);
+}
+
+TEST(redis_commands_beyond_a_rate_wait_in_order_and_then_get_tryagain)
+{
+    enum { CLIENTS = 40, PER_S = 2 };
+    static struct connection all[CLIENTS];
+    unsigned done = 0;
+    start_redis();
+    set_quota(PER_S, /* is_full */ false);
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        connect_redis(&all[i], leader, i % 2 == 0 ? "INCR c\r\n" : "GET c\r\n");
+        sim_cluster_run(cluster, 5 * MS);
+    }
+    sim_cluster_run(cluster, (TIMEOUT_S + 1) * SECOND);
+    while (done < CLIENTS && all[done].reply[0] != '-')
+        done++;
+    CHECK(done >= TIMEOUT_S * PER_S && done <= TIMEOUT_S * PER_S + 2);
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        CHECK(i < done || strncmp(all[i].reply, "-TRYAGAIN", 9) == 0);
+        CHECK(i < done || strstr(all[i].reply, "ops_per_s (quotas/q.lua)") != NULL);
+        env_stream_close(all[i].stream);
+    }
+    CHECK_EQ(strtoul(ask_redis("INCR c\r\n") + 1, NULL, 10), 2 + (done + 1) / 2);
+    sim_cluster_free(cluster);
+}
+
+TEST(each_command_of_a_redis_pipeline_counts_once)
+{
+    enum { COMMANDS = 40, PER_S = 10 };
+    char pipeline[COMMANDS * 8 + 1];
+    for (unsigned i = 0; i < COMMANDS; i++)
+        strcpy(pipeline + 8 * i, "INCR c\r\n");
+    start_redis();
+    set_quota(PER_S, /* is_full */ false);
+    static struct connection first;
+    uint64_t began = sim_cluster_now(cluster);
+    connect_redis(&first, other, pipeline);
+    while (strstr(first.reply, ":41\r\n") == NULL && sim_cluster_now(cluster) < began + 10 * SECOND)
+        sim_cluster_run(cluster, 10 * MS);
+    CHECK_STR(ask_redis("INCR c\r\n"), ":42\r\n");
+    CHECK_EQ((sim_cluster_now(cluster) - began + SECOND / 2) / SECOND, COMMANDS / PER_S);
+    env_stream_close(first.stream);
+    sim_cluster_free(cluster);
+}
+
+TEST(full_namespace_gives_redis_oom_and_can_shrink)
+{
+    start_redis();
+    CHECK_STR(ask_redis("RPUSH l a b c\r\n"), ":3\r\n");
+    set_quota(1000, /* is_full */ true);
+    CHECK_CONTAINS(ask_redis("SET k v\r\n"), "-OOM " QUOTA_IS_FULL " (quotas/q.lua)");
+    CHECK_CONTAINS(ask_redis("RPUSH l d\r\n"), "-OOM ");
+    CHECK_STR(ask_redis("LPOP l\r\n"), "$1\r\na\r\n");
+    CHECK_STR(ask_redis("DEL l c k\r\n"), ":2\r\n");
+    set_quota(1000, /* is_full */ false);
+    CHECK_STR(ask_redis("SET k v\r\n"), "+OK\r\n");
+    sim_cluster_free(cluster);
+}
+
+TEST(full_namespace_gives_http_507)
+{
+    struct buf response = { 0 };
+    unsigned status;
+    start_with_count("return function(tx) return tx:add('c', 1) end");
+    set_quota(1000, /* is_full */ true);
+    struct http_call *call = begin_http_count(other, "c");
+    while ((status = node_sim_http_poll(call, &response)) == 0)
+        sim_cluster_run(cluster, 10 * MS);
+    must_append(&response, bytes_from("", 1));
+    CHECK_EQ(status, 507);
+    CHECK_CONTAINS((const char *)response.data, "quotas/q.lua");
+    sim_cluster_free(cluster);
+    node_sim_http_free(call);
+    buf_free(&response);
 }
 
 TEST_MAIN()

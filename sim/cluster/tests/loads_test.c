@@ -44,4 +44,12 @@ TEST(a_greedy_tenant_stops_no_other)
         .seed = 1, .nodes = 3, .seconds = 4, .is_short = true, .load = "greedy" });
 }
 
+/* Seed 3 has the Lua policies. */
+TEST(quotas_hold)
+{
+    for (uint64_t seed = 2; seed <= 3; seed++)
+        run((struct run_plan){
+            .seed = seed, .nodes = 3, .seconds = 4, .is_short = true, .load = "quotas" });
+}
+
 TEST_MAIN()
