@@ -11,7 +11,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           backup/backup.c backup/begin.c backup/changes_plan.c backup/changes_store.c backup/cut.c backup/read.c backup/restore.c
           buckets/cores.c buckets/local_read.c buckets/sharding.c
           cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/round_trips.c cluster/routes.c
-          cluster/run_operators.c cluster/store_check.c cluster/stores_file.c cluster/survey.c cluster/write_stop.c
+          cluster/run_operators.c cluster/store_check.c cluster/stores_file.c cluster/survey.c cluster/write_stop.c cluster/quotas.c
           commands/timers_command.c commands/cluster_decisions.c commands/cluster_dry_runs.c commands/cluster_backup.c commands/cluster_pause.c commands/cluster_redis.c
           commands/admin.c commands/capture.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
@@ -28,7 +28,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/day.c monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c monitoring/tenants.c monitoring/top.c
-          procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
+          procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/credit.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
           procedure/region_apps.c procedure/settle.c procedure/spread.c procedure/trace.c
           procedure/downloads.c procedure/polls.c procedure/probe.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/accounts.c redis/memory.c redis/output.c
