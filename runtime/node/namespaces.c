@@ -256,6 +256,8 @@ static void create_written(struct region_write *w)
                  (const char *)c->name.data);
         c->created.mode = n->mode;
         c->created.restoring = c->restoring;
+        if (n->node->pd != NULL)
+            pd_note_new_namespace(n->node->pd);
     }
     create_end(n, c, rc);
     create_next(n);

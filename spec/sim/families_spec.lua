@@ -142,9 +142,15 @@ describe('a hard rule for a family', function()
     end)
   end
 
-  it('leaves no regions behind when members come and go', function()
+  it('covers a new member at once, and leaves no regions behind when members go', function()
     c = sim.cluster { stores = 3, params = { merge = { cooldown_ms = 1000 } }, rules = { tenants = rule('tenant-*', 'voters = 3') } }
-    for i = 1, 6 do create('tenant-' .. i) end
+    c:run(6)
+    for i = 1, 6 do
+      c:namespace('tenant-' .. i)
+      c:run(0.5) -- a creation starts a plan
+      assert.equal(i, rows('tenants').members)
+      c:run(3)
+    end
     assert.equal(8, #c:admin 'region.list')
     for i = 2, 5 do c:admin('namespace.drop', { name = 'tenant-' .. i }) end
     c:wait(function() return #c:admin 'region.list' == 5 end, 300, 'the dropped ones share a region')

@@ -216,6 +216,14 @@ err_t pd_adopt_rules(struct pd *pd, struct err *e)
     return rc;
 }
 
+void pd_note_new_namespace(struct pd *pd)
+{
+    const struct pd_rules *t = pd_is_leader(pd) ? pd->rules.table : NULL;
+    for (size_t i = 0; t != NULL && i < t->count; i++)
+        if (value_get(t->items[i].fields, "family") != NULL)
+            pd_schedule_plan(pd);
+}
+
 /* ---- The record ----------------------------------------------------------------------------- */
 
 static err_t load_rules(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
