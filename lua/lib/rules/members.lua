@@ -115,14 +115,18 @@ end
 ---@param namespaces table<string, kv.Namespace>
 ---@return kv.NameFinder
 local function finder_of(namespaces)
-  local stems, found = {}, { [true] = {}, [false] = {} }
-  for name in pairs(namespaces) do stems[name] = families.restored_as(name) end
+  local restoring, found = {}, { [true] = {}, [false] = {} } -- restoring: the start of a final name -> temporary names
+  for name in pairs(namespaces) do
+    local stem = families.restored_as(name)
+    if stem then restoring[stem] = { name, unpack(restoring[stem] or {}) } end
+  end
   return function(text, excludes)
     if found[excludes][text] then return found[excludes][text] end
-    local names, matches = families.members(text, namespaces), next(stems) and families.matcher(text)
-    for name, stem in pairs(stems) do
+    local names, matches, start = families.members(text, namespaces), families.matcher(text), text:sub(1, RESTORING_NAME_BYTES)
+    for stem, temporary in pairs(families.is_pattern(text) and restoring or { [start] = restoring[start] }) do
       local final = #stem < RESTORING_NAME_BYTES and stem or stem .. '*'
-      if matches(final) or not excludes and final ~= stem and families.overlap(text, final) then names[#names + 1] = name end
+      local fits = matches(final) or not excludes and final ~= stem and families.overlap(text, final)
+      for _, name in ipairs(fits and temporary or {}) do names[#names + 1] = name end
     end
     found[excludes][text] = names
     return names
