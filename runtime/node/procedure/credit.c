@@ -81,10 +81,15 @@ void procedure_begin_with_credit(struct procedure_call *c)
         env_timer_start(p->node->env, &p->without_credit.poll, POLL_NS);
 }
 
+/* A Redis client cannot back off, so its command waits for all of its time. Returns that; 0: it is another call. */
+static uint32_t redis_timeout_ms(const struct procedure_call *c)
+{
+    return is_redis(c) && c->abandoned == 0 ? c->owner->node->config.redis.timeout_ms : 0;
+}
+
 static bool has_waited_enough(const struct procedure_call *c, uint64_t now)
 {
-    bool is_patient = is_redis(c) && c->abandoned == 0;
-    uint64_t patience = is_patient ? c->owner->node->config.redis.timeout_ms * MS : PATIENCE_NS;
+    uint64_t patience = redis_timeout_ms(c) != 0 ? redis_timeout_ms(c) * MS : PATIENCE_NS;
     uint64_t waited = now - c->request.began;
     return c->message != NULL && (waited > patience || now + waited > c->deadline);
 }
@@ -109,6 +114,7 @@ void procedure_poll_credit(struct env_timer *timer)
                    quota_check(q, flags_of(c), now, &backoff_ms, &e) != ERR_OK) {
             count_waiting(c, -1);
             tally_add(p->workers.tally, c->ns, TALLY_REFUSALS, 1);
+            backoff_ms += redis_timeout_ms(c); /* which leaves no time for another attempt */
             node_call_fail(&c->request, e.code, e.msg, backoff_ms);
             procedure_call_free(c);
         } else {
