@@ -49,6 +49,9 @@ void pd_guards_count(struct pd *pd, const struct pd_proposal *p)
     struct value *change = value_add_map(&g->question.items[CHANGES]);
     value_set_text(change, "kind", pd_kind_name(p->kind));
     value_set_text(change, "reason", p->reason);
+    if (p->file[0] != '\0')
+        value_set_text(change, "file", p->file);
+    value_set_bool(change, "boundary", p->boundary);
     value_set_u64(change, "region", r.id);
     value_set_u64(change, "version", r.version);
     value_set_u64(change, "from", is_transfer ? r.leader_store : p->from_store);

@@ -155,6 +155,7 @@ err_t pd_operators_add(struct pd_operators *t, const struct pd_proposal *p,
     running->from = p->from_store;
     running->to = p->to_store;
     memcpy(running->reason, p->reason, sizeof running->reason);
+    memcpy(running->file, p->file, sizeof running->file);
     running->op = o;
     running->started = now;
     list_init(&running->node);

@@ -47,6 +47,7 @@ static void begin_directive(struct pd *pd, const struct pd_proposal *p,
                                       .created_ms = pd_now_ms(pd) };
     directive.last_step = env_now(pd->env);
     snprintf(directive.reason, sizeof directive.reason, "%s", p->reason);
+    memcpy(directive.file, p->file, sizeof directive.file);
     (void)pd_directives_add(&pd->directives, &directive);
     pd_schedule_save(pd);
 }

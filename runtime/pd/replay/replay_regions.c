@@ -230,7 +230,7 @@ static void change_peers_or_leader(struct pd_replay *r, struct pd_region_view v,
 }
 
 static void add_change(struct pd_replay *r, enum pd_kind kind, const struct pd_region_view *v,
-                       uint64_t from, uint64_t to, const char *reason)
+                       uint64_t from, uint64_t to, const char *reason, const char *file)
 {
     struct value *change = value_add_map(&r->changes);
     value_set_text(change, "kind", pd_kind_name(kind));
@@ -243,13 +243,14 @@ static void add_change(struct pd_replay *r, enum pd_kind kind, const struct pd_r
     value_put_bytes(value_set(change, "end_key"), v->end_key);
     value_put_bytes(value_set(change, "start_key"), v->start_key);
     value_set_text(change, "reason", reason);
+    value_set_text(change, "file", file);
 }
 
 static void update_progress(struct pd_replay *r, const struct pd_region *region)
 {
     const struct pd_directive *d = pd_directives_find(&r->pd->directives, region->view.id);
     if (d != NULL && pd_directives_is_done(d, &region->view))
-        add_change(r, PD_MOVE, &region->view, d->from, d->to, d->reason);
+        add_change(r, PD_MOVE, &region->view, d->from, d->to, d->reason, d->file);
     pd_update_progress(r->pd, region);
 }
 
@@ -261,7 +262,8 @@ void pd_replay_carry_out(struct pd_replay *r, const struct pd_running_operator *
     if (v->leader_store == 0)
         return;
     if (o->kind != PD_OPERATOR_CHANGE_PEERS)
-        add_change(r, running->kind, v, v->leader_store, running->to, running->reason);
+        add_change(r, running->kind, v, v->leader_store, running->to, running->reason,
+                   running->file);
     if (o->kind == PD_OPERATOR_SPLIT)
         split(r, v, o);
     else if (o->kind == PD_OPERATOR_MERGE)

@@ -62,7 +62,8 @@ static int refuse_proposal(lua_State *L, size_t number, const char *what)
     return raise_plan_error(L, "gave proposal %zu: %s", number, what);
 }
 
-static const char *const fields[] = { "kind", "region", "from", "to", "key", "learner", "reason" };
+static const char *const fields[] = { "kind",    "region", "from", "to",      "key",
+                                      "learner", "reason", "file", "boundary" };
 
 /* Raises an error if a proposal has an unknown field. This and the following functions get the stack `index` of the
  * proposal, and its `number` in the list that plan() has returned (from 1). */
@@ -183,6 +184,18 @@ static void read_reason(lua_State *L, int index, size_t number, char *out, size_
     lua_pop(L, 1);
 }
 
+static void read_origin(lua_State *L, int index, size_t number, struct pd_proposal *proposal)
+{
+    lua_getfield(L, index, "file");
+    if (lua_type(L, -1) == LUA_TSTRING)
+        snprintf(proposal->file, sizeof proposal->file, "%s", lua_tostring(L, -1));
+    else if (!lua_isnil(L, -1))
+        refuse_proposal(L, number, "file must be a text, such as \"passes/mine.lua\"");
+    lua_getfield(L, index, "boundary");
+    proposal->boundary = lua_toboolean(L, -1);
+    lua_pop(L, 2);
+}
+
 /* Reads proposal `number`, which is on top of the stack. Raises a Lua error if it is not valid. */
 static void read_proposal(lua_State *L, struct planning *p, size_t number)
 {
@@ -204,6 +217,7 @@ static void read_proposal(lua_State *L, struct planning *p, size_t number)
     else
         refuse_key(L, index, number);
     read_reason(L, index, number, proposal->reason, sizeof proposal->reason);
+    read_origin(L, index, number, proposal);
     lua_getfield(L, index, "learner");
     proposal->learner = lua_toboolean(L, -1);
     if (proposal->learner && proposal->kind != PD_MOVE)
