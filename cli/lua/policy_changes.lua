@@ -66,18 +66,60 @@ local function check_rules(polls, known)
   return works
 end
 
----@return boolean
-local function is_on_trial()
-  local first = (cli.ask 'policy.revision' or {}).trial_ms and (cli.ask 'policy.guards' or {})[1]
-  return type(first) == 'table' and first.left_ms ~= nil
+--- Returns the revision in force if it is on trial. Only its guards tell that, if the PD leader runs release 0.6.
+---@return kv.Revision?
+local function find_trial()
+  local revision = cli.ask 'policy.revision' or {}
+  if revision.trial_ms and revision.is_on_trial == nil then
+    revision.is_on_trial = ((cli.ask 'policy.guards' or {})[1] or {}).left_ms ~= nil
+  end
+  return revision.is_on_trial and revision or nil
+end
+
+--- On a terminal, warns that a change without --trial will end a running trial.
+---@param given table
+---@param advice? string
+---@return boolean  true: it has warned
+local function warn_of_trial(given, advice)
+  local running = not given.trial and cli.is_interactive() and find_trial()
+  if not running then return false end
+  cli.warn('revision %d is still on trial. This change ends the trial, so no guard will undo either of them: %s', running.revision,
+    advice or 'add --trial 30m to let it go on')
+  return true
+end
+
+--- Ends the command unless the user of a terminal wants to end a running trial.
+---@param given table
+---@param done string  as in "nothing was set"
+---@param advice? string
+local function confirm_end_of_trial(given, done, advice)
+  if warn_of_trial(given, advice) and not given.yes then history.ask('End the trial?', 'nothing was ' .. done) end
+end
+
+---@param given table
+---@return number? ms
+local function trial_of(given) return given.trial and cli.duration('trial', TRIAL_MIN_MS, TRIAL_MAX_MS) end
+
+--- Says that a new revision is on trial, and what else its failure would undo.
+---@param given table
+---@param number integer
+local function announce_trial(given, number)
+  if not given.trial then return end
+  cli.note(('It is on trial for %s, also after this command: see `flotilla policy guards`\n'):format(given.trial))
+  local baseline = (cli.ask('policy.revision', { revision = number }) or {}).back
+  if baseline and baseline < number - 1 then
+    cli.note(('It continues the trial of revision %d, and lasts at least as long. If it fails, revision %d is restored.\n')
+      :format(number - 1, baseline))
+  end
 end
 
 --- Makes a new revision, and reports which nodes run it. Fails if its plans do.
+---@param given table
 ---@param verb string
 ---@param arguments table
 ---@param is_waived? boolean  the user has asked for the change although it may have problems
-local function commit(verb, arguments, is_waived)
-  local known, ends_trial = find_failures(), verb ~= 'policy.rollback' and is_on_trial()
+local function commit(given, verb, arguments, is_waived)
+  local known, ends_trial = find_failures(), verb ~= 'policy.rollback' and not given.trial and find_trial()
   local number, result = history.commit(POLICY, verb, arguments)
   if ends_trial then cli.warn('this has ended the trial of revision %d: no guard will undo that change', number - 1) end
   for _, id in ipairs(result.too_old) do cli.warn('gateway %s runs an earlier version, and loads it when you upgrade it', id) end
@@ -87,6 +129,7 @@ local function commit(verb, arguments, is_waived)
   if not check_rules(result.behind[1] and 1 or history.POLLS, known) and not is_waived then
     cli.fail(cli.NO, 'revision %d is saved, but its plans fail: correct it, or undo it with `flotilla policy rollback`', number)
   end
+  announce_trial(given, number)
 end
 
 --- Shows what a push will do, and ends the command unless the user wants that.
@@ -104,6 +147,7 @@ local function confirm(new, given)
     if given.strict and not report.at_rest and not report.unfinished then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'pushed') end
   end
   if lowers and given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'pushed') end
+  warn_of_trial(given)
   if given.yes then return end
   if cli.is_interactive() then
     history.ask(('Push this to %s%s?'):format(cli.endpoint, lowers and ', although keys will survive less' or ''), 'nothing was pushed')
@@ -115,7 +159,7 @@ end
 ---@param given table
 ---@param words string[]
 function changes.push(given, words)
-  local trial_ms = given.trial and cli.duration('trial', TRIAL_MIN_MS, TRIAL_MAX_MS)
+  local trial_ms = trial_of(given)
   if trial_ms and not cli.ask 'policy.guards' and (cli.call('status').cluster_version or 0) < TRIAL_VERSION then
     cli.fail(cli.NO, 'a trial needs cluster version %d: upgrade all stores, and run flotilla cluster finalize', TRIAL_VERSION)
   end
@@ -127,9 +171,8 @@ function changes.push(given, words)
     return
   end
   confirm(new, given)
-  commit('policy.push', { files = files, params = new.params, base = old.revision, message = given.message, trial_ms = trial_ms },
+  commit(given, 'policy.push', { files = files, params = new.params, base = old.revision, message = given.message, trial_ms = trial_ms },
     given.yes or given.no_preview)
-  if trial_ms then cli.note(('It is on trial for %s, also after this command: see `flotilla policy guards`\n'):format(given.trial)) end
 end
 
 --- Warns if keys would survive less after a change, and ends the command unless the user wants that. A preview that
@@ -184,6 +227,7 @@ end
 
 ---@param given table
 function changes.set(given)
+  local trial_ms = trial_of(given)
   local value, script, name = parse_value(given.name, given.value), given.name:match '^(.+)%.([^.]+)$'
   if script and places_replicas(given.name) then
     for _, text in ipairs(find_misspelt(script, name, value)) do cli.warn('%s: %s', given.name, text) end
@@ -191,14 +235,16 @@ function changes.set(given)
   if script and (given.strict or places_replicas(given.name)) then
     confirm_survival(given, function() return { params = { [script] = { [name] = value } } } end, 'Set this on %s?', 'set')
   end
-  commit('policy.set', { name = given.name, value = value, message = given.message })
+  confirm_end_of_trial(given, 'set')
+  commit(given, 'policy.set', { name = given.name, value = value, message = given.message, trial_ms = trial_ms })
 end
 
 ---@param given table
 function changes.unset(given)
-  local arguments = { name = given.name, message = given.message }
+  local arguments, trial_ms = { name = given.name, message = given.message }, trial_of(given)
   if given.strict or places_replicas(given.name) then confirm_survival(given, outcome_of(arguments), 'Unset this on %s?', 'unset') end
-  commit('policy.unset', arguments)
+  confirm_end_of_trial(given, 'unset')
+  commit(given, 'policy.unset', { name = given.name, message = given.message, trial_ms = trial_ms })
 end
 
 ---@param given table
@@ -208,7 +254,14 @@ function changes.rollback(given)
   if given.folders and not old.files then cli.fail(cli.NO, "nothing is pushed: the nodes' folders are in force") end
   local arguments = { to = given.to, params = given.folders and old.params or nil, base = old.revision, message = given.message }
   confirm_survival(given, outcome_of(arguments), 'Roll back on %s?', 'rolled back')
-  commit(given.folders and 'policy.push' or 'policy.rollback', arguments)
+  if given.folders then
+    confirm_end_of_trial(given, 'rolled back', 'leave out --folders to undo what is on trial')
+  elseif not given.to and not old.restores and old.back and old.back < old.revision - 1 then
+    cli.warn('revision %d was still on trial when it was replaced, so this restores revision %d; --to %d would keep its change',
+      old.revision - 1, old.back, old.revision - 1)
+    if cli.is_interactive() and not given.yes then history.ask(('Restore revision %d?'):format(old.back), 'nothing was rolled back') end
+  end
+  commit(given, given.folders and 'policy.push' or 'policy.rollback', arguments)
 end
 
 ---@param words string[]

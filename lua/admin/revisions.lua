@@ -5,11 +5,14 @@ local MESSAGE = { name = 'message', type = 'string', doc = 'why, for the history
 local BASE = { name = 'base', type = 'integer', min = 0, doc = 'only if this revision is in force' }
 local NAME = { name = 'name', type = 'string', required = true, doc = 'the script or rule, a dot, and the parameter' }
 local MESSAGE_OPTION = { name = 'message', letter = 'm', argument = 'TEXT', doc = MESSAGE.doc }
+local TRIAL = { name = 'trial_ms', type = 'integer', doc = 'for so long a guard that finds harm rolls it back' }
+local TRIAL_OPTION = { name = 'trial', argument = 'TIME', doc = 'roll it back if a guard finds harm within this time, from 1m to 7d' }
 local STRICT = { name = 'strict', doc = 'change nothing if keys would survive less than now, or a guard finds harm' }
 local SURVIVAL_OPTIONS = {
-  MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now' },
+  MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now, or a trial would end' },
   { name = 'no-preview', doc = 'do not work that out' }, STRICT,
 }
+local SET_OPTIONS = { TRIAL_OPTION, unpack(SURVIVAL_OPTIONS) }
 
 --- Returns the `run` of a command. Only the program has its module.
 ---@param name string
@@ -18,7 +21,7 @@ local function in_program(name)
   return function(_, given, rest) return require('policy_changes')[name](given, rest) end
 end
 
---- Runs policy.set and policy.unset.
+--- Runs policy.set and policy.unset. A PD leader that has no `is_on_trial` would ignore the trial.
 ---@param arguments table
 ---@param host kv.Host
 local function set(arguments, host)
@@ -28,6 +31,12 @@ local function set(arguments, host)
   end
   if arguments.value == nil and host.call('policy.revision').params[name] == nil then
     error(('%s is not set for the cluster: see flotilla policy history'):format(name), 0)
+  end
+  if arguments.trial_ms and name == 'repair.replicas' then
+    error('an automatic rollback never changes the number of replicas, so repair.replicas can have no trial: leave out --trial', 0)
+  end
+  if arguments.trial_ms and host.call('policy.history').is_on_trial == nil then
+    error('the trial of a parameter needs cluster version 7: upgrade all stores, and run flotilla cluster finalize', 0)
   end
   return host.call('policy.set', arguments)
 end
@@ -48,15 +57,13 @@ return {
     name = 'policy.push', doc = "Makes scripts and parameters the cluster's policy.", run = push,
     args = {
       { name = 'files', type = 'table', doc = "a list of { name, text }; none: the nodes' own folders" },
-      { name = 'params', type = 'table', required = true, doc = 'all parameters that are set, by their names' }, BASE, MESSAGE,
-      { name = 'trial_ms', type = 'integer', doc = 'for so long a guard that finds harm rolls it back' },
+      { name = 'params', type = 'table', required = true, doc = 'all parameters that are set, by their names' }, BASE, MESSAGE, TRIAL,
     },
     command = {
       summary = "make a folder the cluster's policy", arguments = 'DIR', run = in_program 'push',
       options = {
         MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask, and push even if the preview finds a problem' },
-        { name = 'no-preview', doc = 'do not work out what will move' }, STRICT,
-        { name = 'trial', argument = 'TIME', doc = 'roll it back if a guard finds harm within this time, from 1m to 7d' },
+        { name = 'no-preview', doc = 'do not work out what will move' }, STRICT, TRIAL_OPTION,
       },
       detail = [[
 Shows what differs and what will move, and asks on a terminal. Then every node loads the folder's scripts instead of
@@ -68,23 +75,24 @@ those in its lua_dir. Parameters that were set stay. A refused push changes noth
   {
     name = 'policy.set', doc = 'Sets a parameter of the policy for the whole cluster.', run = set,
     example = 'policy.set name=repair.replicas value=5',
-    args = { NAME, { name = 'value', type = 'any', required = true, doc = 'its value' }, MESSAGE },
+    args = { NAME, { name = 'value', type = 'any', required = true, doc = 'its value' }, MESSAGE, TRIAL },
     command = {
-      summary = 'set a parameter for the whole cluster', run = in_program 'set', options = SURVIVAL_OPTIONS,
+      summary = 'set a parameter for the whole cluster', run = in_program 'set', options = SET_OPTIONS,
       detail = [[
 The value replaces that in the nodes' configs. It is a number, true, false, a text, or a list or map in JSON. A name that
 ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o json` show the values in force.
 ]],
       examples = {
         'flotilla policy set repair.replicas 5', 'flotilla policy set placement.max_down_ms 10m',
+        'flotilla policy set split.max_bytes 32MiB --trial 30m',
         [[flotilla policy set rules.eu.zones '["fra","ams"]' -m 'Amsterdam is open']],
       },
     },
   },
   {
     name = 'policy.unset', request = 'policy.set', doc = "Returns a parameter to its value in the nodes' configs, or its default.",
-    example = 'policy.unset name=repair.replicas', args = { NAME, MESSAGE }, run = set,
-    command = { summary = 'return a parameter to its configured value', options = SURVIVAL_OPTIONS, run = in_program 'unset' },
+    example = 'policy.unset name=repair.replicas', args = { NAME, MESSAGE, TRIAL }, run = set,
+    command = { summary = 'return a parameter to its configured value', options = SET_OPTIONS, run = in_program 'unset' },
   },
   {
     name = 'policy.rollback', doc = 'Undoes the last change of the policy, or restores a revision.',
@@ -95,7 +103,10 @@ ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o js
         { name = 'to', argument = 'N', doc = 'restore this revision; 0: as before the first one' },
         { name = 'folders', doc = "return to the scripts in the nodes' lua_dir" }, unpack(SURVIVAL_OPTIONS),
       },
-      detail = 'Restores scripts and parameters, as a new revision. Each further rollback goes one more change back.\n',
+      detail = [[
+Restores scripts and parameters, as a new revision. Each further rollback goes one more change back. A revision that was
+still on trial when it was replaced is skipped, unless --to names it.
+]],
       examples = { 'flotilla policy rollback', 'flotilla policy rollback --to 7', 'flotilla policy rollback --folders' },
     },
   },
@@ -138,7 +149,10 @@ ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o js
       { name = 'after', type = 'table', doc = 'the arguments of policy.unset or policy.rollback: only what would run after that' },
     },
     run = function(arguments, host)
-      return arguments.after and host.call('policy.draft', arguments.after) or host.call('policy.revision', arguments)
+      if arguments.after then return host.call('policy.draft', arguments.after) end
+      local revision = host.call('policy.revision', arguments)
+      if revision.trial_ms and not arguments.revision then revision.is_on_trial = host.call('policy.history').is_on_trial end
+      return revision
     end,
     command = {
       options = { { name = 'revision', argument = 'N', doc = 'an earlier revision' } },

@@ -86,10 +86,10 @@ end
 ---@return string
 local function summary_of(r)
   if r.restores then return ('rollback to %d'):format(r.restores) end
-  if r.trial_ms then return ('push with a trial of %.0f min'):format(r.trial_ms / 60000) end
-  if r.action == 'push' then return r.digest and 'push' or "back to the nodes' folders" end
-  if r.unsets then return 'unset ' .. r.unsets end
-  return ('%s = %s'):format(r.sets, r.value == nil and '...' or text_of(r.value))
+  local trial = r.trial_ms and (' with a trial of %.0f min'):format(r.trial_ms / 60000) or ''
+  if r.action == 'push' then return r.digest and 'push' .. trial or "back to the nodes' folders" end
+  if r.unsets then return 'unset ' .. r.unsets .. trial end
+  return ('%s = %s%s'):format(r.sets, r.value == nil and '...' or text_of(r.value), trial)
 end
 
 --- Returns the rows of `policy history`.

@@ -10,6 +10,7 @@
 #include "pd_int.h"
 
 #include <math.h>
+#include <stdio.h>
 
 #include "base/duration.h"
 #include "pd/check_proposal.h"
@@ -72,6 +73,18 @@ void pd_guards_note_admin_split(struct pd *pd, uint64_t region)
 
 /* ---- Plans ---- */
 
+/* A trial has ended only if the memory says so, and is that of this revision: its `policy` begins with the stamp. */
+bool pd_guards_is_on_trial(const struct pd *pd)
+{
+    const struct value *revision = pd_revisions_in_force(pd),
+                       *memory = value_get(&pd->guards.question, "memory");
+    char stamp[24];
+    snprintf(stamp, sizeof stamp, "%llu", (unsigned long long)pd_revision_stamp(revision));
+    bool is_judged = bytes_starts_with(value_get_bytes(memory, "policy", BYTES("")), BYTES(stamp));
+    return value_get(revision, "trial_ms") != NULL &&
+           (!is_judged || value_get(memory, "trial") != NULL);
+}
+
 const struct value *pd_guards_question(struct pd *pd)
 {
     struct pd_guards *g = &pd->guards;
@@ -86,6 +99,7 @@ const struct value *pd_guards_question(struct pd *pd)
     value_set_u64(question, "stamp", pd_revision_stamp(revision));
     value_set_bool(question, "is_pushed", value_get(revision, "digest") != NULL);
     value_set_number(question, "trial_ms", value_get_number(revision, "trial_ms", 0));
+    value_set_number(question, "baseline", value_get_number(revision, "back", 0));
     value_set_number(question, "passed_ms", (double)passed / (double)MS);
     value_set_u64(question, "next_id", pd->ids.next);
     value_set_bool(question, "has_held_splits", g->has_held_splits);

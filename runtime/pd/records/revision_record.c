@@ -91,13 +91,22 @@ static uint64_t row_id(const struct value *revision)
     return (uint64_t)pd_revision_app(revision) << 32 | pd_revision_number(revision);
 }
 
+/* Returns the index of the revision that a full history drops for `next`: the oldest, unless that is its baseline. */
+static size_t to_drop(const struct pd_history *h, const struct value *next)
+{
+    return h->app == PD_POLICY && pd_revision_number(h->items[0]) == value_get_u64(next, "back", 0)
+               ? 1
+               : 0;
+}
+
 /* Takes over a durable revision, which is in force from now on. */
 static void append(struct pd *pd, struct pd_history *h, struct value *revision)
 {
     struct pd_revisions *s = &pd->revisions;
     if (h->count == PD_REVISIONS_KEPT) {
-        value_free(h->items[0]);
-        memmove(h->items, h->items + 1, --h->count * sizeof(struct value *));
+        size_t i = to_drop(h, revision);
+        value_free(h->items[i]);
+        memmove(h->items + i, h->items + i + 1, (--h->count - i) * sizeof(struct value *));
     }
     h->items[h->count++] = revision;
     if (pd_revision_since(revision) > pd->apps.stamp)
@@ -136,12 +145,14 @@ static bool has_files(const struct pd_history *h, size_t skipped, uint64_t diges
     return false;
 }
 
-/* Also removes its files, unless a later revision has them. */
+/* Also removes its files, unless a later revision has them, or the baseline that stays before it. */
 static void remove_revision(const struct pd_history *h, size_t index, struct pd_rows *rows)
 {
     uint64_t digest = digest_in(h->items[index]);
     pd_rows_remove(rows, row_kind(h), row_id(h->items[index]));
-    if (digest != 0 && digest != digest_in(h->next) && !has_files(h, index + 1, digest))
+    bool is_of_baseline = h->app == PD_POLICY && index > 0 && digest == digest_in(h->items[0]);
+    if (digest != 0 && digest != digest_in(h->next) && !is_of_baseline &&
+        !has_files(h, index + 1, digest))
         pd_rows_remove(rows, files_row, digest);
 }
 
@@ -172,7 +183,7 @@ static void save_history(struct pd *pd, struct pd_history *h, struct pd_rows *ro
         pd_rows_put(rows, files_row, digest, buf_bytes(&h->next_files));
     put_revision(h, h->next, rows);
     if (h->count == PD_REVISIONS_KEPT)
-        remove_revision(h, 0, rows);
+        remove_revision(h, to_drop(h, h->next), rows);
 }
 
 static void put_in_force(struct pd *pd, struct pd_history *h)

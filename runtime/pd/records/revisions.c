@@ -167,11 +167,14 @@ static struct value *new_draft(struct pd *pd, uint32_t app, const char *action,
                                const struct value *arguments)
 {
     struct value *draft = value_new(VALUE_MAP);
-    double in_force = (double)pd_revision_number(pd_history_last(pd_history_of(pd, app)));
+    const struct value *last = pd_history_last(pd_history_of(pd, app));
+    double in_force = (double)pd_revision_number(last);
     if (app != PD_POLICY)
         value_set_u64(draft, "app", app);
     value_set_number(draft, "revision", in_force + 1);
     value_set_number(draft, "back", in_force);
+    if (app == PD_POLICY && pd_guards_is_on_trial(pd))
+        copy_field(draft, last, "back");
     value_set_u64(draft, "stamp", pd->system.stamp(pd->system.self));
     value_set_number(draft, "at_ms", (double)pd_now_ms(pd));
     value_set_text(draft, "action", action);
@@ -195,12 +198,15 @@ static err_t restore(const struct pd *pd, struct value *draft, uint64_t number,
     return rc;
 }
 
-static err_t put_on_trial(struct pd *pd, struct value *draft, double ms, struct err *e)
+static err_t put_on_trial(struct pd *pd, struct value *draft, bool is_push, double ms,
+                          struct err *e)
 {
-    if (!(ms >= 60000 && ms <= 7 * 86400000.0) || value_get(draft, "files") == NULL)
-        return err_set(e, ERR_INVALID_ARGUMENT, "a trial needs files, and lasts from 1m to 7d");
+    if (!(ms >= 60000 && ms <= 7 * 86400000.0))
+        return err_set(e, ERR_INVALID_ARGUMENT, "a trial lasts from 1m to 7d");
+    if (is_push && value_get(draft, "files") == NULL)
+        return err_set(e, ERR_INVALID_ARGUMENT, "a push with a trial needs files");
     value_set_number(draft, "trial_ms", ms);
-    return pd_check_version(pd, PD_VERSION_TRIALS, e);
+    return pd_check_version(pd, is_push ? PD_VERSION_TRIALS : PD_VERSION_SET_TRIALS, e);
 }
 
 err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
@@ -214,13 +220,12 @@ err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
     if (rc != ERR_OK)
         return rc;
     struct value *draft = new_draft(pd, app, action, arguments);
-    if (strcmp(action, "push") == 0) {
+    bool is_push = strcmp(action, "push") == 0, is_set = strcmp(action, "set") == 0;
+    if (is_push) {
         put_content(draft, arguments, /* change */ NULL);
         if (app != PD_POLICY)
             value_put_map(value_set(draft, "params"));
-        else if (value_get(arguments, "trial_ms") != NULL)
-            rc = put_on_trial(pd, draft, value_get_number(arguments, "trial_ms", 0), e);
-    } else if (strcmp(action, "set") == 0) {
+    } else if (is_set) {
         rc = pd_revisions_check_confirmed(pd, e);
         if (rc == ERR_OK)
             rc = restore(pd, draft, number, arguments, e);
@@ -232,6 +237,9 @@ err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
         value_put_nil(value_set(draft, "back"));
         rc = restore(pd, draft, to, /* change */ NULL, e);
     }
+    if (rc == ERR_OK && app == PD_POLICY && (is_push || is_set) &&
+        value_get(arguments, "trial_ms") != NULL)
+        rc = put_on_trial(pd, draft, is_push, value_get_number(arguments, "trial_ms", 0), e);
     if (rc == ERR_OK)
         rc = check_size(pd, draft, e);
     if (rc == ERR_OK)
@@ -383,7 +391,7 @@ static void judge_rollback(void *user, const struct pd_plan *plan)
     free(t);
 }
 
-/* Tries to restore the revision before the one in force, but not its number of replicas: that could remove some. */
+/* Tries to restore the last accepted revision, but not its number of replicas: that could remove some. */
 static void roll_back(struct pd *pd, struct bytes why, bool by_guard)
 {
     char text[PD_REVISION_MESSAGE_MAX];
@@ -437,7 +445,8 @@ bool pd_revisions_accept_plan(struct pd *pd, const struct pd_plan *plan)
         s->failing_since = env_now(pd->env);
     if (s->failures >= PD_ROLLBACK_AFTER_PLANS &&
         env_now(pd->env) - s->failing_since >= PD_ROLLBACK_AFTER_MS * MS &&
-        value_get(r, "digest") != NULL && value_get(r, "restores") == NULL) {
+        (value_get(r, "digest") != NULL || pd_guards_is_on_trial(pd)) &&
+        value_get(r, "restores") == NULL) {
         s->failing_since = env_now(pd->env); /* the next attempt waits as long again */
         const char *error = plan->error != NULL ? plan->error : "";
         roll_back(pd, bytes_from(error, strcspn(error, "\n")), /* by_guard */ false);
@@ -451,6 +460,8 @@ void pd_revisions_describe(const struct pd *pd, uint32_t app, struct value *ret)
 {
     const struct pd_history *h = pd_history_of(pd, app);
     value_put_map(ret);
+    if (app == PD_POLICY)
+        value_set_bool(ret, "is_on_trial", pd_guards_is_on_trial(pd));
     struct value *list = value_set_list(ret, "revisions");
     for (size_t i = h->count; i > 0; i--)
         copy_without(value_add(list), h->items[i - 1], BYTES("params"));

@@ -7,7 +7,8 @@
  *   revision      its number, from 1. Revision 0 has no row: the nodes' own folders and parameters
  *   stamp         identifies it, also if a recovery has lost revisions and their numbers are used again
  *   at_ms, who, message, action ("push", "set" or "rollback"), is_automatic, restores (a number)
- *   back          the revision that a rollback from this one restores
+ *   back          the revision that a rollback from this one restores: the last one before it that was not on trial
+ *                 when it was replaced. For a revision on trial this is its baseline
  *   trial_ms      for so long a guard may roll it back (plan/guards.c); that rollback has `by_guard`
  *   params        "script.name" -> value
  *   sets, unsets  the name of the parameter that it has changed; value: the new one, if that is short
@@ -25,7 +26,8 @@
  * 2. A draft is added only if no other revision was added since it was made.
  * 3. A plan counts only if it was made with the revision in force.
  * 4. After an automatic rollback the hard rules stay in force, and no other one follows. A guard may undo `may_lead`.
- * 5. An automatic rollback restores only a revision that does better on the cluster as it is now. */
+ * 5. An automatic rollback restores only a revision that does better on the cluster as it is now.
+ * 6. The history of the policy keeps the `back` of the revision in force, however old that is. */
 #pragma once
 
 #include "base/value.h"

@@ -115,6 +115,45 @@ TEST(trials_are_refused_before_their_version)
     fixture_free(f);
 }
 
+TEST(trials_of_parameters_are_refused_before_their_version)
+{
+    struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 3);
+    struct value *arguments = value_new(VALUE_MAP), *draft = NULL;
+    struct err e = { 0 };
+    value_set_text(arguments, "name", "load.tolerance");
+    value_set_number(arguments, "trial_ms", 60000);
+    f->min_version = PD_VERSION_SET_TRIALS - 1;
+    fixture_run(f, 3 * SECOND);
+    CHECK_EQ(pd_revisions_draft(f->pd, PD_POLICY, "set", arguments, &draft, &e),
+             ERR_UPGRADE_REQUIRED);
+    value_free(arguments);
+    fixture_free(f);
+}
+
+TEST(a_baseline_outlasts_more_trials_than_the_history_keeps)
+{
+    struct fixture *f = fixture_new(/* seed */ 6, /* stores */ 3);
+    struct value restored = { 0 };
+    struct err e = { 0 };
+    fixture_run(f, 3 * SECOND);
+    push(f, /* content */ 0);
+    for (unsigned i = 0; i < PD_REVISIONS_KEPT + 10; i++) {
+        struct value *arguments = value_new(VALUE_MAP);
+        value_set_number(arguments, "files", i); /* the first has the files of the baseline */
+        value_set_number(arguments, "trial_ms", 60000);
+        change(f, "push", arguments);
+    }
+    CHECK_EQ(count_rows(f, "!pd|revision|"), PD_REVISIONS_KEPT);
+    CHECK_EQ(count_rows(f, "!pd|scripts|"), PD_REVISIONS_KEPT);
+    change(f, "rollback", NULL);
+    CHECK_OK(pd_revisions_get(f->pd, PD_POLICY, PD_IN_FORCE, &restored, &e), e);
+    CHECK_EQ(value_get_u64(&restored, "restores", 0), 1);
+    CHECK_EQ(value_get_u64(&restored, "files", 1), 0);
+    CHECK_EQ(pd_revisions_get(f->pd, PD_POLICY, 1, &restored, &e), ERR_NOT_FOUND);
+    value_put_nil(&restored);
+    fixture_free(f);
+}
+
 TEST(another_node_can_read_a_history_of_long_parameters)
 {
     struct fixture *f = fixture_new(/* seed */ 2, /* stores */ 3);

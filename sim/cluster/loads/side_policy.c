@@ -1,6 +1,6 @@
 /* Two administrators push policies, set parameters and roll back, at the same time (pd/revisions.h). Each change has a
  * message of its own. At the end the history has every acknowledged change under its number and with its content, and
- * every node has the newest revision. */
+ * every node has the newest revision. No rollback leads to a revision that was still on trial. */
 #include "side_int.h"
 
 #include <inttypes.h>
@@ -45,12 +45,12 @@ static void start_change(struct policy *s, struct admin *a)
         value_put_map(file = value_add(files));
         value_set_text(file, "name", "lib/side.lua");
         value_set_text(file, "text", x->text);
-        if (s->count % 2 == 0)
-            value_set_number(arguments, "trial_ms", 60000.0 * s->count / 2);
     } else if (x->action == SET) {
         value_set_text(arguments, "name", "side.text");
         value_set_text(arguments, "value", x->text);
     }
+    if (x->action != ROLLBACK && prng_chance(&s->load.prng, 2, 3))
+        value_set_number(arguments, "trial_ms", 60000.0 * s->count);
     a->command =
         sim_command_start(s->load.cluster, side_random_node(&s->load), names[x->action], arguments);
 }
@@ -89,19 +89,41 @@ static bool has_change(const struct pd *pd, const struct change *x)
     return has;
 }
 
+/* Returns what is wrong with a revision, given the one that it has replaced; NULL: nothing. */
+static const char *find_mistake(const struct value *r, const struct value *old)
+{
+    uint64_t back = value_get_u64(r, "back", 0), old_back = value_get_u64(old, "back", 0);
+    double trial_ms = value_get_number(old, "trial_ms", 0);
+    double lasted_ms = value_get_number(r, "at_ms", 0) - value_get_number(old, "at_ms", 0);
+    if (value_get(r, "by_guard") != NULL)
+        return trial_ms == 0 || value_get_u64(r, "restores", 0) != old_back
+                   ? "undoes something else than a trial"
+                   : NULL;
+    if (value_get(r, "restores") != NULL || (trial_ms > 0 && back == old_back))
+        return NULL;
+    if (back != pd_revision_number(old))
+        return "would be rolled back beyond an accepted revision";
+    /* the clocks of two PD leaders differ */
+    return trial_ms > 0 && lasted_ms < trial_ms / 2 ? "would be rolled back to a revision on trial"
+                                                    : NULL;
+}
+
 static void check_rollbacks(struct side_load *load, const struct pd *pd)
 {
-    struct value history = { 0 };
+    struct value history = { 0 }, baseline = { 0 };
     pd_revisions_describe(pd, PD_POLICY, &history);
     const struct value *all = value_get(&history, "revisions"); /* the newest first */
     for (size_t i = 0; i + 1 < all->count; i++) {
-        const struct value *rollback = &all->items[i], *failed = &all->items[i + 1];
-        if (value_get(rollback, "by_guard") != NULL &&
-            (value_get(failed, "trial_ms") == NULL ||
-             value_get_u64(rollback, "restores", 0) + 1 != pd_revision_number(failed)))
-            side_fail(load, "revision %" PRIu64 " undoes more than a trial",
-                      pd_revision_number(rollback));
+        const struct value *r = &all->items[i], *old = &all->items[i + 1];
+        const char *mistake = find_mistake(r, old);
+        if (mistake != NULL && pd_revision_number(old) + 1 == pd_revision_number(r))
+            side_fail(load, "revision %" PRIu64 " %s", pd_revision_number(r), mistake);
     }
+    if (value_get_bool(&history, "is_on_trial", false) &&
+        pd_revisions_get(pd, PD_POLICY, value_get_u64(all->items, "back", 0), &baseline,
+                         &(struct err){ 0 }) != ERR_OK)
+        side_fail(load, "the baseline of the trial is lost");
+    value_put_nil(&baseline);
     value_put_nil(&history);
 }
 
@@ -135,8 +157,8 @@ static void finish(struct side_load *load)
         check_rollbacks(load, pd);
     for (const struct change *x = s->all; pd != NULL && x < s->all + s->count; x++) {
         if (x->revision == 0 ||
-            x->revision + PD_REVISIONS_KEPT <= pd_revision_number(pd_revisions_in_force(pd)))
-            continue;
+            x->revision + PD_REVISIONS_KEPT - 1 <= pd_revision_number(pd_revisions_in_force(pd)))
+            continue; /* a baseline may have the place of the oldest */
         if (!has_change(pd, x))
             side_fail(load, "revision %" PRIu64 " was acknowledged, and is lost", x->revision);
         load->checked++;
