@@ -1,0 +1,117 @@
+-- The baseline of trials that follow each other, and alerts that outlast a revision.
+
+local sim = require 'flotilla.sim'
+
+local ON_2 = "return { scope = { prefix = 'user' }, may_lead = function(store) return store.id == 2 end }"
+local HARMLESS = "return { scope = { prefix = 'logs' }, merge = false }"
+local OF_PARAMETER = [[
+local load = require 'load'
+return { doc = 'x', lasting_ms = 10000, harm = function() return load.params.tolerance.value == 0.5 and 'too tolerant' or nil end }]]
+
+local c
+before_each(function() c = sim.cluster {} end)
+after_each(function() c:close() end)
+
+local function push(text, trial_ms)
+  c:admin('policy.push', { files = { { name = 'rules/r.lua', text = text } }, params = {}, trial_ms = trial_ms })
+end
+
+local function set(value, trial_ms) c:admin('policy.set', { name = 'load.tolerance', value = value, trial_ms = trial_ms }) end
+
+local function last_change() return c:admin('policy.history')[1].change end
+
+local function trial_status() return c:admin('policy.guards')[1].status end
+
+local function wait_for(ask, pattern, seconds)
+  for _ = 1, seconds / 10 do
+    if not ask():find(pattern) then c:run(10) end
+  end
+  assert.matches(pattern, ask())
+end
+
+local function alerts()
+  local texts = {}
+  for _, alert in ipairs(c:admin 'cluster.alerts') do texts[#texts + 1] = alert.severity ~= 'note' and alert.text or nil end
+  return table.concat(texts, '\n')
+end
+
+local function restart_pd_leader()
+  local leader = c:regions()[1].leader
+  c:kill(leader)
+  c:run(8)
+  c:start(leader)
+  c:run(5)
+end
+
+local function split_users()
+  for i = 1, 11 do c:split('user' .. i) end
+  c:settle()
+end
+
+describe('a trial that continues another one', function()
+  it('fails for the harm of the first, also under a new PD leader, and restores their baseline', function()
+    split_users()
+    push(HARMLESS)
+    push(ON_2, 120000)
+    c:run(20)
+    push(ON_2 .. ' -- a comment', 120000)
+    c:run(5)
+    assert.matches('a rollback restores revision 1', trial_status())
+    restart_pd_leader()
+    set(0.3, 60000)
+    wait_for(last_change, '^rollback to 1', 300)
+    assert.matches('revision 4 failed its trial: guard leaders: .*rule r', trial_status())
+    assert.same({ HARMLESS, {} }, { c:ask('policy.revision').files[1].text, c:ask('policy.revision').params })
+  end)
+
+  it('passes if it corrects the first, and is the next baseline', function()
+    split_users()
+    push(ON_2, 120000)
+    wait_for(function() return c:admin('policy.guards')[3].status end, '^waits whether this lasts: store 2 leads', 30)
+    push(HARMLESS, 60000)
+    wait_for(trial_status, '^passed', 300)
+    restart_pd_leader()
+    set(0.3, 60000)
+    c:admin 'policy.rollback'
+    assert.equal('rollback to 2', last_change())
+  end)
+end)
+
+it('no rollback lands on a revision that was still on trial, unless it names that', function()
+  push(HARMLESS, 600000)
+  set(0.3) -- ends the trial
+  assert.is_nil(c:admin('policy.revision').is_on_trial)
+  c:admin 'policy.rollback'
+  assert.equal('rollback to 0', last_change())
+  c:admin('policy.rollback', { to = 1 })
+  set(0.3, 600000)
+  assert.is_true(c:admin('policy.revision').is_on_trial)
+  c:admin('policy.push', { files = { { name = 'passes/p.lua', text = [[
+    return { after = 'splits', run = function(round) assert(round.view.region_count ~= 5, 'oops') end }]] } }, params = {} })
+  while #c:regions() < 5 do c:split('user' .. #c:regions()) end
+  wait_for(last_change, '^rollback to 4', 60)
+  assert.matches('revision 6 kept failing', trial_status())
+  c:decisions() -- so c:close() accepts their failures
+end)
+
+it("a parameter fails its trial while the nodes' folders are in force", function()
+  c:script('guards/x.lua', OF_PARAMETER)
+  set(0.3)
+  set(0.5, 60000)
+  assert.equal('load.tolerance = 0.5 with a trial of 1 min', last_change())
+  wait_for(last_change, '^rollback to 1', 60)
+  assert.equal(0.3, c:ask('policy.revision').params['load.tolerance'])
+end)
+
+it('an alert lasts as long as its harm, which fails no later trial', function()
+  split_users()
+  push(ON_2)
+  wait_for(alerts, 'Guard leaders finds harm', 90)
+  set(0.3)
+  restart_pd_leader()
+  set(0.4, 60000)
+  wait_for(trial_status, '^passed', 150)
+  wait_for(alerts, 'Guard leaders finds harm: .*rule r', 90)
+  push(HARMLESS)
+  wait_for(alerts, '^$', 200)
+end)
