@@ -9,6 +9,7 @@
 #define TURN_NS     1000       /* charged for each item at once */
 #define PATIENCE_NS (500 * MS) /* a longer wait is long */
 #define FINISH_NS   (250 * MS) /* for the commit and the response of work that has waited long */
+#define LEAD_MAX_NS (500 * MS) /* of work that a heavier namespace may catch up on */
 enum { SAMPLE_MIN = 8 };       /* pieces of work from which the pace of a line is known */
 
 /* ---- The queue ---- */
@@ -58,20 +59,45 @@ err_t fair_push(struct fair_queue *q, struct fair_item *item)
     return rc;
 }
 
+/* A heavy namespace is often absent for a moment, while its work runs or is committed. It must not lose its lead by
+ * that. Returns the line that is served instead of this empty one; NULL: the empty one is to be closed. */
+static struct fair_line *stand_in_for(const struct fair_queue *q, const struct fair_line *empty)
+{
+    struct fair_line *next = NULL;
+    if (q->weights == NULL || !q->weights->has_weights)
+        return NULL;
+    for (size_t i = 0; i < q->lines.count; i++) {
+        struct fair_line *line = container_of(q->lines.nodes[i], struct fair_line, used);
+        if (line->items.count > 0 && (next == NULL || line->used.due < next->used.due))
+            next = line;
+    }
+    assert(next != NULL);
+    double weight = quota_weight(q->weights, empty->ns);
+    bool keeps_lead = weight > quota_weight(q->weights, next->ns) &&
+                      weight * (double)(next->used.due - empty->used.due) < LEAD_MAX_NS;
+    return keeps_lead ? next : NULL;
+}
+
+/* For a queue that has items. */
+static struct fair_line *next_line(struct fair_queue *q)
+{
+    for (struct fair_line *other; first_line(q)->items.count == 0; close_first_line(q))
+        if ((other = stand_in_for(q, first_line(q))) != NULL)
+            return other;
+    return first_line(q);
+}
+
 struct fair_item *fair_first(struct fair_queue *q)
 {
-    if (q->count == 0)
-        return NULL;
-    while (first_line(q)->items.count == 0)
-        close_first_line(q);
-    return container_of(first_line(q)->items.nodes[0], struct fair_item, place);
+    return q->count > 0 ? container_of(next_line(q)->items.nodes[0], struct fair_item, place)
+                        : NULL;
 }
 
 struct fair_item *fair_pop(struct fair_queue *q)
 {
-    if (fair_first(q) == NULL)
+    if (q->count == 0)
         return NULL;
-    struct fair_line *line = first_line(q);
+    struct fair_line *line = next_line(q);
     q->count--;
     q->used = line->used.due;
     charge(q, line, TURN_NS);

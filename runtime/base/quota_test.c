@@ -193,4 +193,27 @@ TEST(weights_divide_a_queue_and_a_pool)
     end();
 }
 
+/* Each has one job at a time, and the heavy one is absent for 8 turns of 50, and later for a second. */
+TEST(a_heavy_namespace_keeps_its_lead_through_a_short_absence_only)
+{
+    struct fair_queue q = { .weights = &all };
+    struct fair_item items[2] = { { .ns = 1 }, { .ns = 2 } };
+    unsigned of_heavy = 0, in_a_row = 0;
+    set_weight(2, 4);
+    for (unsigned turn = 0; turn < 3000; turn++) {
+        bool is_absent = turn < 1000 ? turn % 50 < 8 : turn < 2000;
+        for (unsigned i = 0; i < 2u - is_absent; i++)
+            if (!heap_linked(&items[i].place))
+                CHECK_EQ(fair_push(&q, &items[i]), ERR_OK);
+        uint32_t ns = fair_pop(&q)->ns;
+        fair_charge(&q, ns, MS);
+        of_heavy += turn < 1000 && ns == 2;
+        in_a_row = ns == 2 ? in_a_row + 1 : 0;
+        CHECK(in_a_row < 50);
+    }
+    CHECK(of_heavy >= 785 && of_heavy <= 805);
+    fair_free(&q);
+    end();
+}
+
 TEST_MAIN()

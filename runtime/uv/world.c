@@ -13,7 +13,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/eventfd.h>
 #include <sys/random.h>
 #include <sys/timerfd.h>
@@ -59,11 +61,18 @@ static uint64_t ops_cpu(struct env *env)
     return world_clock(CLOCK_PROCESS_CPUTIME_ID);
 }
 
+/* A thread that waits for a core is not idle. Without the kernel's statistics that wait is not known. */
 static uint64_t ops_loop_idle(struct env *env)
 {
-    uv_loop_t *loop = &container_of(env, struct world, env)->loop;
-    uv_loop_configure(loop, UV_METRICS_IDLE_TIME);
-    return uv_metrics_idle_time(loop);
+    char line[80] = "";
+    FILE *statistics = fopen("/proc/thread-self/schedstat", "re");
+    const char *second = statistics != NULL && fgets(line, sizeof line, statistics) != NULL
+                             ? strchr(line, ' ')
+                             : NULL;
+    if (statistics != NULL)
+        fclose(statistics);
+    uint64_t waited_ns = second != NULL ? strtoull(second, NULL, 10) : 0;
+    return env_now(env) - world_clock(CLOCK_THREAD_CPUTIME_ID) - waited_ns;
 }
 
 static uint64_t ops_thread_cpu(struct env *env)

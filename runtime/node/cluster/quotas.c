@@ -114,7 +114,7 @@ void node_quotas_tick(struct node *n)
         return;
     uint64_t idle_ns = all->has_weights ? env_loop_idle(n->env) : 0;
     bool is_saturated = all->has_weights && all->idle_ns != 0 &&
-                        ((double)(idle_ns - all->idle_ns) < IDLE_LEAST * (double)passed ||
+                        ((double)(int64_t)(idle_ns - all->idle_ns) < IDLE_LEAST * (double)passed ||
                          env_rare(n->env, ENV_MARK_LOOP_SATURATED));
     quota_pace(all, (double)passed / SECOND, is_saturated);
     all->idle_ns = idle_ns;

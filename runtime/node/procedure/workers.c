@@ -132,6 +132,8 @@ static void take_jobs(struct procedure_worker *w)
     struct procedure_workers *all = w->all;
     uint32_t ns = fair_first(&all->waiting)->ns, max = all->txn_limits->call.worker_jobs;
     size_t share = (all->waiting.count + all->count - 1) / all->count;
+    if (all->waiting.weights->has_weights) /* so that the heaviest namespace can have all workers */
+        share = 1;
     for (size_t i = 0; i < share && i < max && fair_first(&all->waiting)->ns == ns; i++)
         list_push_back(&w->jobs,
                        &container_of(fair_pop(&all->waiting), struct procedure_job, item)->link);
