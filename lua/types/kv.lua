@@ -129,6 +129,7 @@ keys = {}
 ---@field misled? boolean true: only regions with `misled`
 ---@field start_key? string only regions with keys from this encoded key on
 ---@field end_key? string only regions with keys before this encoded key
+---@field fraction? number about this fraction of the regions, the same ones in each plan
 ---@field sampled? boolean true: begins at a random region, so that each plan sees other regions
 ---@field limit? number returns at most this many regions
 
@@ -162,6 +163,13 @@ local view = {}
 ---@param range { start_key?: string, end_key?: string }
 ---@return table<kv.U64, kv.Counts>
 function view:counts(range) end
+
+---@alias kv.RangeTotals { regions: integer, bytes: number, reads_per_s: number, writes_per_s: number }
+
+-- Returns the sums over the regions that have keys of a range of encoded keys.
+---@param range { start_key?: string, end_key?: string }
+---@return kv.RangeTotals
+function view:totals(range) end
 
 ---@return fun(): kv.Store?
 function view:stores() end

@@ -25,6 +25,7 @@ struct region_iterator {
     /* options of the filter (filter.h); `store` and `on` are ids, 0: any store */
     uint64_t store, on;
     double hot, larger, smaller, more_keys; /* negative: any */
+    double fraction;
     enum { ANY, MOVING, NOT_MOVING } moving;
     enum { ANY_QUORUM, WITH_QUORUM, WITHOUT_QUORUM } quorum;
     bool silent, mixed, shared, misplaced, misled;
@@ -68,6 +69,12 @@ static bool is_crowded(const struct region_iterator *it, const struct pd_region_
     return false;
 }
 
+/* Returns a number from 0 to 1 that stays the same for a region, and is spread evenly over the regions. */
+static double lot_of(const struct pd_region_view *r)
+{
+    return (double)(r->id * UINT64_C(0x9e3779b97f4a7c15) >> 11) / 0x1p53;
+}
+
 /* Returns true if the region matches the filter. Conditions that do not look at peers come first, because most regions
  * fail one of them. */
 static bool matches(const struct region_iterator *it, struct view *view,
@@ -79,6 +86,7 @@ static bool matches(const struct region_iterator *it, struct view *view,
         (it->quorum != ANY_QUORUM && s->quorum != (it->quorum == WITH_QUORUM)) ||
         (it->store != 0 && s->leader_store != it->store) ||
         (it->hot >= 0 && s->ops_per_s < it->hot) ||
+        (it->fraction < 1 && lot_of(r) >= it->fraction) ||
         (it->larger >= 0 && (double)s->bytes <= it->larger) ||
         (it->more_keys >= 0 && (double)r->approx_keys <= it->more_keys) ||
         (it->smaller >= 0 && (!s->measured || (double)s->bytes > it->smaller)) ||
@@ -192,7 +200,7 @@ static bool fill_label_values(struct region_iterator *it, const struct pd_view *
 static const char *const option_names[] = {
     "store", "on", "hot", "larger", "smaller", "moving", "quorum", "silent", "crowded", "unhealthy",
     "lost", "sampled", "limit", "mixed", "misplaced", "misled", "start_key", "end_key",
-    "per_urgency", "more_keys", "shared",
+    "per_urgency", "more_keys", "shared", "fraction",
     /* the names of `unhealthy` and `sampled` up to version 0.1 */
     "unwell", "drawn"
 };
@@ -219,7 +227,7 @@ static void check_option_names(lua_State *L)
                 L,
                 "regions{}: there is no filter \"%s\"; there are store, on, hot, larger, "
                 "smaller, moving, quorum, silent, crowded, unhealthy, lost, mixed, misplaced, misled, "
-                "start_key, end_key, more_keys, shared, per_urgency, sampled and limit",
+                "start_key, end_key, more_keys, shared, per_urgency, fraction, sampled and limit",
                 key);
     }
 }
@@ -301,6 +309,7 @@ static void read_options(lua_State *L, struct region_iterator *it)
     it->larger = number_option(L, "larger", -1);
     it->more_keys = number_option(L, "more_keys", -1);
     it->smaller = number_option(L, "smaller", -1);
+    it->fraction = number_option(L, "fraction", 1);
     it->remaining = number_option(L, "limit", 1e18);
     it->per_level = number_option(L, "per_urgency", 1e18);
     if (boolean_option(L, "moving", &value))
@@ -431,6 +440,12 @@ int script_filter_regions(lua_State *L)
     return 1;
 }
 
+static void set_number(lua_State *L, const char *name, double x)
+{
+    lua_pushnumber(L, x);
+    lua_setfield(L, -2, name);
+}
+
 int script_filter_counts(lua_State *L)
 {
     struct view *view = script_object_check_view(L, 1);
@@ -458,11 +473,29 @@ int script_filter_counts(lua_State *L)
     for (size_t i = 0; i < v->store_count; i++) {
         script_u64_push(L, v->stores[i].id);
         lua_createtable(L, 0, 2);
-        lua_pushnumber(L, of_store[i].regions);
-        lua_setfield(L, -2, "regions");
-        lua_pushnumber(L, of_store[i].leaders);
-        lua_setfield(L, -2, "leaders");
+        set_number(L, "regions", of_store[i].regions);
+        set_number(L, "leaders", of_store[i].leaders);
         lua_rawset(L, -3);
     }
+    return 1;
+}
+
+int script_filter_totals(lua_State *L)
+{
+    const struct pd_view *v = script_view_pd(script_object_check_view(L, 1));
+    luaL_checktype(L, 2, LUA_TTABLE);
+    size_t begin, count = range_option(L, v, &begin);
+    double bytes = 0, reads = 0, writes = 0;
+    script_limit_charge(L, count / 16 + 4);
+    for (size_t i = begin; i < begin + count; i++) {
+        bytes += (double)v->regions[i].approx_bytes;
+        reads += v->regions[i].reads_per_s;
+        writes += v->regions[i].writes_per_s;
+    }
+    lua_createtable(L, 0, 4);
+    set_number(L, "regions", (double)count);
+    set_number(L, "bytes", bytes);
+    set_number(L, "reads_per_s", reads);
+    set_number(L, "writes_per_s", writes);
     return 1;
 }

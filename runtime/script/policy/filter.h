@@ -23,6 +23,7 @@
  *   misplaced = true a replica is on a store that a hard rule forbids
  *   misled = true    so is the leader
  *   start_key, end_key  the region has keys from the first of these encoded keys to just before the second
+ *   fraction = x     about this fraction of the regions: the same ones in each plan
  *   sampled = true   begins at a random region: for policies that look at only a few regions in each plan
  *   limit = n        at most n regions */
 #pragma once
@@ -33,3 +34,6 @@ int script_filter_regions(lua_State *L);
 /* view:counts{ start_key =, end_key = }: returns for each store id how many `regions` of this range the store has when
  * all directives are done, and how many it leads (`leaders`). */
 int script_filter_counts(lua_State *L);
+/* view:totals{ start_key =, end_key = }: returns the number of `regions` with keys of this range, and the sums of their
+ * `bytes`, `reads_per_s` and `writes_per_s`. */
+int script_filter_totals(lua_State *L);

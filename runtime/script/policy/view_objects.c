@@ -558,6 +558,7 @@ void script_object_open(lua_State *L)
                                         { "regions", script_filter_regions },
                                         { "region", view_region },
                                         { "counts", script_filter_counts },
+                                        { "totals", script_filter_totals },
                                         { NULL, NULL } };
 #define WITH_COUNT(fields) (fields), sizeof(fields) / sizeof(fields)[0]
     make_meta(L, VIEW, get_view_field, WITH_COUNT(view_fields), methods);
