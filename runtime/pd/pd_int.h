@@ -327,7 +327,7 @@ void pd_revisions_fail_trial(struct pd *pd, struct bytes harm);
 
 /* guards.c: checks a proposal of the policies against the ration of splits; counts one that was accepted. */
 MUST_USE err_t pd_guards_check(struct pd *pd, const struct pd_proposal *p, struct err *e);
-void pd_guards_count(struct pd *pd, const struct pd_proposal *p);
+void pd_guards_count(struct pd *pd, const struct pd_proposal *p, unsigned returns);
 /* Notes that an administrator's split of the region has begun: no rollback undoes it. */
 void pd_guards_note_admin_split(struct pd *pd, uint64_t region);
 /* Returns pd_view.question; takes pd_plan.verdict. */

@@ -1,13 +1,16 @@
 -- flotilla: lib/guards/causes.lua
 --
 -- Keeps the tally of what the policy has done, and for which rule. So a guard can tell the work of a policy from that of a
--- failure. The size of the tally does not depend on the number of regions: it follows a random sample of those that move.
+-- failure. The size of the tally does not depend on the number of regions.
+--
+-- Only the placement driver detects that a region goes back to a store (runtime/pd/plan/damping.h). For some of these
+-- regions, the tally notes how many of the returns the load does not explain.
 
 local cause_of = require 'lib.cause'
 
 local causes = {}
 
-local CAUSES_MAX, TRAILS_MAX, LEFT_MAX, STORES_MAX = 16, 64, 8, 64
+local CAUSES_MAX, TRAILS_MAX, STORES_MAX = 16, 64, 64
 local REST_MS = 900000 -- a cause that has rested for so long does not move regions without end
 local QUIET_OPS, TINY_BYTES = 500, 256 * 1024
 local FAIR = 1.5 -- up to so many times its share, nothing piles up on a store
@@ -26,20 +29,20 @@ local SUMS = { 'moves', 'transfers', 'splits', 'merges', 'moved_bytes', 'moved_o
 ---@field bytes number
 ---@field ops_per_s number
 ---@field zone? string  that sends most of its requests
+---@field returns? integer  with this change, as the placement driver counts them; 0: it is no return
 
----@class kv.Trail the way of one region's leader, or of its replicas
+---@class kv.Trail a region that has gone back
 ---@field key string
----@field left string[]  stores
----@field returns integer
----@field cause string  of one of the last two changes
----@field last? string  the cause. This and the rest are those of the last change
+---@field returns integer  under the same load
+---@field cause string  of one of the last two returns
+---@field last? string  the cause. This and the rest are those of the last return
 ---@field ops_per_s number
 ---@field zone? string
 
 ---@class kv.GuardTally
 ---@field causes table<string, kv.Cause>
 ---@field trails kv.Trail[]
----@field offered integer  changes that could have begun a trail
+---@field offered 0  only a PD leader of release 0.6 reads it
 ---@field brought table<string, table<string, { amount: number, cause: string }>>  'leaders' or 'ops_per_s' -> store
 ---@field usable string  the ids of these stores
 ---@field calm_at number  since when they are the same
@@ -117,7 +120,7 @@ local function forget_trails(tally, now)
     if is_shift then trail.returns = math.max(0, trail.returns - 1) end
     if cause and now.at_ms - cause.at_ms < REST_MS and (cause.is_rule or not is_shift) then trails[#trails + 1] = trail end
   end
-  tally.trails, tally.offered = trails, #trails < TRAILS_MAX and #trails or tally.offered
+  tally.trails = trails
 end
 
 --- Drops what is over.
@@ -158,19 +161,19 @@ end
 ---@return kv.Cause
 local function to_blame(earlier, latest) return earlier and earlier.is_rule and not latest.is_rule and earlier or latest end
 
---- Returns the trail of a change, if that is in the sample. This is reservoir sampling, but a trail with a return stays.
+--- Returns the trail of a region. If there are too many, a new one replaces one whose returns were all explained.
 ---@param tally kv.GuardTally
 ---@param change kv.Accepted
 ---@return kv.Trail?
 local function find_trail(tally, change)
-  local trails, key = tally.trails, ('%s %s %s'):format(change.kind, tostring(change.region), tostring(change.version))
-  for i = 1, #trails do
-    if trails[i].key == key then return trails[i] end
+  local trails, key = tally.trails, ('%s %s'):format(tostring(change.region), tostring(change.version))
+  local place = #trails < TRAILS_MAX and #trails + 1 or nil
+  for i, trail in ipairs(trails) do
+    if trail.key == key then return trail end
+    place = place or trail.returns == 0 and i or nil
   end
-  tally.offered = tally.offered + 1
-  local place = #trails < TRAILS_MAX and #trails + 1 or math.random(tally.offered)
-  if place > TRAILS_MAX or trails[place] and trails[place].returns > 0 then return nil end
-  trails[place] = { key = key, left = {}, returns = 0, cause = '', ops_per_s = change.ops_per_s }
+  if not place then return nil end
+  trails[place] = { key = key, returns = 0, cause = '', ops_per_s = change.ops_per_s, zone = change.zone }
   return trails[place]
 end
 
@@ -187,18 +190,10 @@ end
 ---@param change kv.Accepted
 ---@param cause kv.Cause
 local function follow(tally, change, cause)
-  local trail, from, to = find_trail(tally, change), tostring(change.from), tostring(change.to)
+  local trail = (change.returns or 0) > 0 and find_trail(tally, change)
   if not trail then return end
-  if has_other_load(trail, change) then trail.left, trail.returns = {}, 0 end
-  local left = { from ~= '0' and from or nil }
-  for _, id in ipairs(trail.left) do
-    if id == to then
-      trail.returns = trail.returns + 1
-    elseif id ~= from and #left < LEFT_MAX then
-      left[#left + 1] = id
-    end
-  end
-  trail.left, trail.ops_per_s, trail.zone = left, change.ops_per_s, change.zone
+  trail.returns = has_other_load(trail, change) and 0 or math.min(trail.returns + 1, change.returns)
+  trail.ops_per_s, trail.zone = change.ops_per_s, change.zone
   trail.cause, trail.last = to_blame(tally.causes[trail.last], cause).name, cause.name
 end
 

@@ -10,8 +10,7 @@
 #include "pd_int.h"
 
 enum {
-    DEPARTURES =
-        4, /* remembered of one region, so that a circle over several stores is found too */
+    DEPARTURES = 8,     /* of one region, so that a circle over several stores is found too */
     REASON_BYTES = 100, /* of each reason, including the NUL; two must fit into a verdict */
     FULL_PERCENT = 10, /* a disk with less free space is nearly full, as for the shipped policies */
     SYNC_MS_MAX = 20,  /* a disk is slow, as for those, if its syncs take longer, */
@@ -156,9 +155,10 @@ static void end_slow_count(struct history *h, struct pd_region *r)
     h->slow.count = 0;
 }
 
-/* Counts a return to the store of the departure `d`, and pauses the region if it has had too many. */
-static void count_return(struct pd *pd, struct pd_region *r, struct history *h, struct departure *d,
-                         const struct pd_proposal *p)
+/* Counts a return to the store of the departure `d`, and pauses the region if it has had too many. Returns the
+ * count of its series. */
+static unsigned count_return(struct pd *pd, struct pd_region *r, struct history *h,
+                             struct departure *d, const struct pd_proposal *p)
 {
     uint64_t now = env_now(pd->env);
     uint64_t quick_ms = quick_pause_ms(h, r, d->at, now), slow_ms = slow_pause_ms(h, r, d->at, now);
@@ -169,12 +169,14 @@ static void count_return(struct pd *pd, struct pd_region *r, struct history *h, 
              p->kind == PD_MOVE ? "a replica" : "its leader", (unsigned long long)d->store,
              d->reason, reason);
     *d = (struct departure){ 0 };
+    unsigned count = h->quick.last == now ? h->quick.count : h->slow.count;
     if (ms == 0)
-        return;
+        return count;
     r->paused_until = now + ms * MS;
     logger_warn(pd->log, "a region goes back and forth: policies must leave it alone for a while",
                 logger_u64("region", r->view.id), logger_u64("seconds", ms / 1000),
                 logger_text("reason", h->why));
+    return count;
 }
 
 /* Returns a hash of the ids and starts of the stores that are up, without gateways. */
@@ -189,12 +191,13 @@ static uint64_t hash_stores_up(const struct pd *pd)
     return hash;
 }
 
-void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
+unsigned pd_damping_record(struct pd *pd, const struct pd_proposal *p)
 {
     struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
     uint64_t from = store_left(pd, r, p), now = env_now(pd->env);
+    unsigned returns = 0;
     if (from == 0)
-        return;
+        return 0;
     struct history *h = map_get_u64(&pd->damping.regions, p->region_id);
     if (h == NULL) {
         h = must_calloc(1, sizeof *h);
@@ -217,7 +220,7 @@ void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
     for (struct departure *d = h->departures; d < h->departures + DEPARTURES; d++) {
         if (d->kind == p->kind && d->store == p->to_store &&
             is_recent(r, d->at, now, SLOW_MEMORY_MS))
-            count_return(pd, r, h, d, p);
+            returns = count_return(pd, r, h, d, p);
         if (d->kind == p->kind && d->store == from) /* an earlier attempt has failed */
             *d = (struct departure){ 0 };
         oldest = d->at < oldest->at ? d : oldest;
@@ -227,6 +230,7 @@ void pd_damping_record(struct pd *pd, const struct pd_proposal *p)
     h->last_change = r->paused_until > now ? r->paused_until : now;
     if (h->last_change > pd->damping.last_change)
         pd->damping.last_change = h->last_change;
+    return returns;
 }
 
 /* Returns true if the leader's disk is slow, compared with that of another replica. */

@@ -47,8 +47,9 @@ void pd_damping_free(struct pd_damping *t);
 
 /* Checks a proposal of the policies. ERR_FAILED_PRECONDITION: it must wait until the region's pause has ended. */
 MUST_USE err_t pd_damping_check(const struct pd *pd, const struct pd_proposal *p, struct err *e);
-/* Records a proposal of the policies that was accepted. May begin a pause. */
-void pd_damping_record(struct pd *pd, const struct pd_proposal *p);
+/* Records a proposal of the policies that was accepted. May begin a pause. Returns 0 unless it is a return, and else
+ * the count of returns so far. The guard `movement` judges by this count (lua/lib/guards/causes.lua). */
+unsigned pd_damping_record(struct pd *pd, const struct pd_proposal *p);
 /* Forgets the regions that have been left alone for long enough. */
 void pd_damping_expire(struct pd *pd);
 /* Ends all pauses and counts, so that a new policy can undo what the last one has done. */

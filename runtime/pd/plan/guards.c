@@ -38,7 +38,7 @@ err_t pd_guards_check(struct pd *pd, const struct pd_proposal *p, struct err *e)
                    "splits are rationed while the policy is on trial: see flotilla policy guards");
 }
 
-void pd_guards_count(struct pd *pd, const struct pd_proposal *p)
+void pd_guards_count(struct pd *pd, const struct pd_proposal *p, unsigned returns)
 {
     struct pd_guards *g = &pd->guards;
     const struct pd_region_view r = pd_view_region(pd, pd_regions_find(&pd->regions, p->region_id));
@@ -57,6 +57,7 @@ void pd_guards_count(struct pd *pd, const struct pd_proposal *p)
     value_set_u64(change, "version", r.version);
     value_set_u64(change, "from", is_transfer ? r.leader_store : p->from_store);
     value_set_u64(change, "to", p->to_store);
+    value_set_number(change, "returns", returns);
     value_set_number(change, "bytes", (double)r.approx_bytes);
     value_set_number(change, "ops_per_s", r.reads_per_s + r.writes_per_s);
     for (size_t i = 0; i < r.zone_count; i++)
@@ -96,6 +97,9 @@ const struct value *pd_guards_question(struct pd *pd)
     uint64_t interval = is_calm ? CALM_INTERVAL_NS : INTERVAL_NS;
     value_set_bool(question, "is_due",
                    g->judged_at == 0 || passed >= interval || pd->revisions.awaits_plan);
+    const struct value *usage = value_get(&pd->shares.question, "usage");
+    if (usage != NULL && value_get_bool(question, "is_due", false))
+        value_put_copy(value_set(question, "usage"), usage);
     value_set_u64(question, "stamp", pd_revision_stamp(revision));
     value_set_bool(question, "is_pushed", value_get(revision, "digest") != NULL);
     value_set_number(question, "trial_ms", value_get_number(revision, "trial_ms", 0));

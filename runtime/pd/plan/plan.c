@@ -290,10 +290,8 @@ static err_t handle_proposal(struct pd *pd, struct pd_decision *d, const struct 
         rc = pd_guards_check(pd, p, e);
     if (rc == ERR_OK)
         rc = begin_proposal(pd, p, &origin, e);
-    if (rc == ERR_OK && is_damped) {
-        pd_damping_record(pd, p);
-        pd_guards_count(pd, p);
-    }
+    if (rc == ERR_OK && is_damped)
+        pd_guards_count(pd, p, pd_damping_record(pd, p));
     const char *verdict = rc == ERR_OK ? "accepted" : e->msg;
     *(rc == ERR_OK ? &pd->stats.accepted : &pd->stats.refused) += 1;
     if (rc == ERR_OK)
