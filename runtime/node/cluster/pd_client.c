@@ -44,7 +44,7 @@ struct node_pd_client {
     struct node_operators operators;
     struct env_timer timer;
     struct net_peer_call call;
-    struct buf heartbeat;      /* the last one, encoded */
+    struct buf heartbeat; /* the last one, encoded */
     bool running;              /* between node_pd_client_start() and node_pd_client_stop() */
     bool awaits_response;      /* the last heartbeat has no response yet */
     bool send_again;           /* send another heartbeat at once, or after the awaited response */
@@ -619,7 +619,7 @@ static void send_heartbeat(struct node_pd_client *a)
     buf_clear(&a->heartbeat);
     pd_heartbeat_put(&a->heartbeat, &head);
     node_reports_put_certificate(n, &a->heartbeat);
-    node_quotas_put_usage(n, &a->heartbeat);
+    node_quotas_put_usage(n, &a->reports.delays, &a->heartbeat);
     if (!head.disk_hangs) {
         node_reports_put(&a->reports, n->regions, &a->heartbeat);
         node_operators_put_results(&a->operators, &a->heartbeat);

@@ -123,14 +123,40 @@ void node_quotas_tick(struct node *n)
 
 /* ---- Usage ---- */
 
-void node_quotas_put_usage(struct node *n, struct buf *heartbeat)
+void node_delays_free(struct node_delays *delays)
+{
+    tally_free(&delays->totals);
+    tally_free(&delays->rates);
+}
+
+static void count_delays(struct node_delays *delays, const struct tally *tally, double seconds)
+{
+    struct node_delays next = { 0 };
+    map_for_each(entry, &tally->rows) {
+        const uint64_t *totals = ((const struct tally_row *)entry->value)->totals;
+        const uint64_t *earlier = tally_find(&delays->totals, entry->id)->totals;
+        for (enum tally_count k = TALLY_QUEUED_NS; k <= TALLY_REFUSALS; k++) {
+            uint64_t growth = totals[k] - (totals[k] >= earlier[k] ? earlier[k] : 0);
+            tally_add(&next.totals, entry->id, k, totals[k]);
+            tally_add(&next.rates, entry->id, k,
+                      (uint64_t)fmin(1e3 * (double)growth / seconds, 1e18));
+        }
+    }
+    node_delays_free(delays);
+    *delays = next;
+}
+
+void node_quotas_put_usage(struct node *n, struct node_delays *delays, struct buf *heartbeat)
 {
     struct quotas *all = region_quotas(n->regions);
     const struct value *users = rows_of(n, "users");
     struct value usage = { .kind = VALUE_MAP }, *rows = value_set_list(&usage, "namespaces");
     struct buf packed = { 0 };
-    if (env_now(n->env) - all->counted_at >= COUNT_NS)
+    uint64_t passed_ns = env_now(n->env) - all->counted_at;
+    if (passed_ns >= COUNT_NS) {
         quota_end_count(all, env_now(n->env));
+        count_delays(delays, region_tally(n->regions), (double)passed_ns / SECOND);
+    }
     map_for_each(entry, &all->by_ns) {
         const struct quota *q = entry->value;
         /* Of the others, the guards want to know the busiest. */
@@ -143,6 +169,10 @@ void node_quotas_put_usage(struct node *n, struct buf *heartbeat)
         value_set_number(row, "cores", q->used.seconds);
         value_set_number(row, "refused_per_s", q->used.refused);
         value_set_number(row, "full_per_s", q->used.full);
+        const uint64_t *rates = tally_find(&delays->rates, entry->id)->totals;
+        double refusals = (double)rates[TALLY_REFUSALS] / 1e3; /* those of its quota too */
+        value_set_number(row, "busy_per_s", fmax(0, refusals - q->used.refused - q->used.full));
+        value_set_number(row, "queued_ms_per_s", (double)rates[TALLY_QUEUED_NS] / 1e3 / MS);
         value_set_bool(row, "is_limited", q->used.is_limited);
     }
     bool has_rows = rows->count + users->count > 0;

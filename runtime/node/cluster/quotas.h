@@ -3,6 +3,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/tally.h"
 
 struct node;
 
@@ -10,7 +11,12 @@ struct node;
 void node_quotas_update(struct node *n, struct bytes response);
 /* Call it every 100 ms, or more often. */
 void node_quotas_tick(struct node *n);
-void node_quotas_put_usage(struct node *n, struct buf *heartbeat);
+/* The refusals and queueing of each namespace: the totals at the last count, and their growth per 1,000 seconds. */
+struct node_delays {
+    struct tally totals, rates;
+};
+void node_delays_free(struct node_delays *delays);
+void node_quotas_put_usage(struct node *n, struct node_delays *delays, struct buf *heartbeat);
 
 /* Returns how many connections a user may have on this node; UINT64_MAX: any number. Unless `e` is NULL, it gets the
  * ERR_RESOURCE_EXHAUSTED for one too many. */

@@ -50,6 +50,7 @@ void node_reports_free(struct node_reports *r)
 {
     node_reports_reset(r);
     map_free(&r->reported);
+    node_delays_free(&r->delays);
 }
 
 /* A heartbeat that is being filled with reports. */

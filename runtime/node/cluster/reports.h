@@ -5,6 +5,7 @@
 
 #include "base/map.h"
 #include "pd/heartbeat.h"
+#include "quotas.h"
 #include "region/region.h"
 
 struct node_reports {
@@ -12,6 +13,7 @@ struct node_reports {
     size_t next;         /* the next unchanged region to report: its index in the order of ranges */
     bool report_all;     /* the next heartbeat reports all regions, not only changed ones */
     bool more;           /* the last heartbeat had no room for all changes */
+    struct node_delays delays;
 };
 
 void node_reports_init(struct node_reports *r, uint64_t seed);

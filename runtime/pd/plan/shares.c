@@ -18,8 +18,9 @@
 /* Takes only numbers from a node, so that none can make the script fail. */
 static void add_usage(const struct value *sent, uint64_t store, struct value *question)
 {
-    static const char *const numbers[] = { "namespace", "ops_per_s", "cores", "refused_per_s",
-                                           "full_per_s" };
+    static const char *const numbers[] = { "namespace",      "ops_per_s",  "cores",
+                                           "refused_per_s",  "full_per_s", "busy_per_s",
+                                           "queued_ms_per_s" };
     const struct value *rows = pd_quotas_rows(sent, "namespaces");
     for (size_t i = 0; i < rows->count; i++) {
         struct value *row = value_add_map(&question->items[0]);
