@@ -12,6 +12,7 @@ local changes = {}
 local TRIAL_MIN_MS, TRIAL_MAX_MS, TRIAL_VERSION = 60000, 7 * 86400000, 6
 local LOWER_SURVIVAL = 'keys would survive less than now, so nothing was %s; leave out --strict if you want that'
 local HARM = 'the preview finds harm, so nothing was %s; leave out --strict if you want that'
+local ANY_HARM = 'the preview %s, so nothing was %s; %sleave out --strict-guards'
 local UNKNOWN_SURVIVAL = 'no preview shows what the keys would survive, so nothing was %s; `flotilla policy preview` says why'
 
 --- Returns the revision in force. While nothing is pushed, it gets the files of the node's lua_dir.
@@ -132,6 +133,18 @@ local function commit(given, verb, arguments, is_waived)
   announce_trial(given, number)
 end
 
+--- Ends the command if --strict or --strict-guards does not accept what the guards have found.
+---@param given table
+---@param report kv.Forecast
+---@param done string  as in "nothing was pushed"
+local function refuse_harm(given, report, done)
+  if given.strict_guards and report.harms[1] then
+    cli.fail(cli.NO, ANY_HARM, 'finds harm', done, 'if you want that, name the guard in `intended` of the rule, or ')
+  end
+  if given.strict_guards and report.unfinished then cli.fail(cli.NO, ANY_HARM, 'has not finished', done, 'to go on, ') end
+  if given.strict and guard_report.refuses(report.harms, report.mild) then cli.fail(cli.NO, HARM, done) end
+end
+
 --- Shows what a push will do, and ends the command unless the user wants that.
 ---@param new kv.Revision
 ---@param given table
@@ -143,7 +156,7 @@ local function confirm(new, given)
     local report = preview.run { files = new.files, replay = 'brief' }
     cli.note('\n' .. preview.text(report) .. '\n')
     is_sound, lowers = report.ok, report.lowered[1] ~= nil
-    if given.strict and guard_report.refuses(report.harms) then cli.fail(cli.NO, HARM, 'pushed') end
+    refuse_harm(given, report, 'pushed')
     if given.strict and not report.at_rest and not report.unfinished then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'pushed') end
   end
   if lowers and given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'pushed') end
@@ -188,7 +201,7 @@ local function confirm_survival(given, candidate, question, done)
   if given.strict and not report.at_rest and not report.unfinished then cli.fail(cli.NO, UNKNOWN_SURVIVAL, done) end
   if report and report.unfinished then cli.warn('%s', report.unfinished) end
   for _, text in ipairs(report and report.harms or {}) do cli.warn('%s', text) end
-  if given.strict and guard_report.refuses(report.harms) then cli.fail(cli.NO, HARM, done) end
+  if report then refuse_harm(given, report, done) end
   if not (report and report.lowered[1]) then return end
   for _, text in ipairs(report.lowered) do cli.warn('%s', text) end
   if given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, done) end

@@ -271,7 +271,8 @@ function preview.command(given, dir)
   given.replay, given.effort = replay_of(given), given.effort and effort_of(given.effort)
   local report = preview.run(given)
   local code = preview.show(report)
-  return given.strict and (report.lowered[1] or guard_report.refuses(report.harms)) and cli.NO or code
+  if given.strict_guards and (report.harms[1] or report.unfinished) then return cli.NO end
+  return given.strict and (report.lowered[1] or guard_report.refuses(report.harms, report.mild)) and cli.NO or code
 end
 
 --- Runs `flotilla policy capture`.

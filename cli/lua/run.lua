@@ -28,6 +28,7 @@ local function arguments_of(c, parsed, words)
   for _, option in ipairs(c.options) do
     local text = option.repeats and values_of(option.name, words) or parsed.options[option.name]
     given[option.field or option.name:gsub('-', '_')] = text and (not option.argument or text)
+    if text and option.implies then given[option.implies] = true end
   end
   for _, argument in ipairs(c.verb and c.verb.args or {}) do
     local text = given[argument.name]

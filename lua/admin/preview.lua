@@ -37,6 +37,8 @@ STORES are ids (3 or 3,4), or labels that a store must all have (zone=b,rack=2).
         { name = 'effort', argument = 'FACTOR', doc = 'do up to so many times the usual work before the preview stops unfinished' },
         { name = 'from', argument = 'FILE', doc = 'start from a file of `policy capture`, without a node' },
         { name = 'strict', doc = 'also exit with 1 if keys would survive less than now, or a guard finds harm' },
+        { name = 'strict-guards', implies = 'strict',
+          doc = 'like --strict, and also for harm that it only warns of, or an unfinished preview' },
       },
       examples = {
         'flotilla policy preview policy', 'flotilla policy preview --lose zone=b', 'flotilla policy preview --add zone=d --drain 3',

@@ -8,9 +8,11 @@ local MESSAGE_OPTION = { name = 'message', letter = 'm', argument = 'TEXT', doc 
 local TRIAL = { name = 'trial_ms', type = 'integer', doc = 'for so long a guard that finds harm rolls it back' }
 local TRIAL_OPTION = { name = 'trial', argument = 'TIME', doc = 'roll it back if a guard finds harm within this time, from 1m to 7d' }
 local STRICT = { name = 'strict', doc = 'change nothing if keys would survive less than now, or a guard finds harm' }
+local STRICT_GUARDS = { name = 'strict-guards', implies = 'strict',
+  doc = 'like --strict, and also for harm that it only warns of, or an unfinished preview' }
 local SURVIVAL_OPTIONS = {
   MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now, or a trial would end' },
-  { name = 'no-preview', doc = 'do not work that out' }, STRICT,
+  { name = 'no-preview', doc = 'do not work that out' }, STRICT, STRICT_GUARDS,
 }
 local SET_OPTIONS = { TRIAL_OPTION, unpack(SURVIVAL_OPTIONS) }
 
@@ -63,7 +65,7 @@ return {
       summary = "make a folder the cluster's policy", arguments = 'DIR', run = in_program 'push',
       options = {
         MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask, and push even if the preview finds a problem' },
-        { name = 'no-preview', doc = 'do not work out what will move' }, STRICT, TRIAL_OPTION,
+        { name = 'no-preview', doc = 'do not work out what will move' }, STRICT, STRICT_GUARDS, TRIAL_OPTION,
       },
       detail = [[
 Shows what differs and what will move, and asks on a terminal. Then every node loads the folder's scripts instead of

@@ -273,8 +273,13 @@ local function check_guards(add, report)
     if guard.error then
       add('warning', ('Guard %s gives no verdict: %s'):format(guard.name, guard.error), 'Correct the file. The other scripts go on.')
     elseif guard.harm then
+      local advice = guard.advice or 'if you want this, turn the guard off (docs/reference/guards.md)'
       add('warning', ('Guard %s finds harm: %s.'):format(guard.name, guard.harm),
-        'Correct the policy, or roll it back. If you want this, turn the guard off (docs/reference/guards.md).', 'policy history')
+        ('Correct the policy, or roll it back. %s.'):format((advice:gsub('^%l', string.upper))), 'policy history')
+    elseif guard.unmet then
+      add('warning', ('A goal of the policy stays unmet: %s.'):format(guard.unmet),
+        ("Correct the rule or the limit. If you want this, add intended = '%s' to a rule for these keys."):format(guard.name:match '^%S+'),
+        'policy decisions')
     end
   end
 end

@@ -11,6 +11,7 @@ local causes = require 'lib.guards.causes'
 local earlier = require 'lib.guards.earlier'
 local facts = require 'lib.guards.facts'
 local files = require 'lib.guards.files'
+local intent = require 'lib.guards.intent'
 local trials = require 'lib.guards.trial'
 
 local REPORTS_MS = 15000  -- until a new PD leader knows the leaders, and which stores are down
@@ -18,6 +19,9 @@ local MISSED_MS = 45000   -- and until it has looked for changes that were not c
 local RENEW_MS = 86400000 -- `before` gets no older while all is well
 local UNDONE_MS, BY_HAND_MAX = 3600000, 64
 local NEW_CLUSTER_REGIONS = 6
+local ROLLBACK_BYTES_MAX = 400 -- of its reason, as in runtime/pd/records/revisions.c
+-- Of the shipped guards, only these make a preview with --strict fail. The others need --strict-guards.
+local STRICT = { leaders = true, movement = true, regions = true, traffic = true }
 
 ---@class kv.GuardQuestion
 ---@field stamp kv.U64  of the revision
@@ -30,6 +34,7 @@ local NEW_CLUSTER_REGIONS = 6
 ---@field changes kv.Accepted[]
 ---@field split_by_hand kv.U64[]  the new regions, ascending. Some may be repeated from the last run
 ---@field has_held_splits boolean
+---@field usage? kv.GuardUsage[]
 
 ---@class kv.GuardMemory
 ---@field policy string  identifies the scripts and parameters
@@ -38,6 +43,9 @@ local NEW_CLUSTER_REGIONS = 6
 ---@field tally kv.GuardTally
 ---@field since table<string, number>  guard -> since when it returns harm
 ---@field found table<string, string>  guard -> the first harm of this policy that has lasted
+---@field advice? table<string, string>  guard -> how to declare that harm as intended
+---@field unmet? table<string, number>  guard -> since when it returns an unmet goal. That outlasts a policy
+---@field settings? kv.Settings  of this policy
 ---@field earlier? kv.EarlierHarm
 ---@field trial? kv.GuardTrial
 ---@field has_passed? boolean
@@ -50,6 +58,10 @@ local NEW_CLUSTER_REGIONS = 6
 ---@field harm? string
 ---@field suspects? string  harm that has not lasted yet
 ---@field found? string
+---@field advice? string  how to declare the harm as intended
+---@field unmet? string  a goal that stays unmet, by no fault of this revision
+---@field intended? string  harm that a rule declares
+---@field only_warns? boolean  in a preview with --strict
 ---@field error? string
 
 ---@class kv.GuardReport
@@ -132,37 +144,90 @@ local function count_missed(view, memory, now, protect)
   if ok then causes.count(memory.tally, changes, now) end
 end
 
---- Asks one guard, and notes since when it returns harm.
+--- Notes since when a guard returns the text. Returns the text once it has lasted.
+---@param since table<string, number>
+---@param file kv.GuardFile
+---@param text? string
+---@param at_ms number
+---@return string?
+local function if_lasting(since, file, text, at_ms)
+  since[file.name] = text and (since[file.name] or at_ms) or nil
+  return text and at_ms - since[file.name] >= file.lasting_ms and text or nil
+end
+
 ---@param file kv.GuardFile
 ---@param memory kv.GuardMemory
 ---@param now kv.FactsNow
+---@param intents kv.Intents
 ---@return kv.GuardRow
-local function ask(file, memory, now)
-  local name = file.name
-  local harm, failure = files.run(file, memory.before, now)
-  memory.since[name] = harm and (memory.since[name] or now.at_ms)
-  local row = { name = name, doc = file.doc, error = failure }
-  if harm and now.at_ms - memory.since[name] >= file.lasting_ms then
-    row.harm, memory.found[name] = harm, memory.found[name] or harm
-  else
-    row.suspects = harm
+local function ask(file, memory, now, intents)
+  local name, plain_name = file.name, file.name:gsub(' %(shipped%)$', '')
+  local row = { name = name, doc = file.doc, only_warns = file.is_shipped and not STRICT[plain_name] or nil }
+  local text, failure, finding = files.run(file, memory.before, now)
+  if text and intent.excuses(intents[plain_name], (finding or {}).cause) then
+    row.intended, text, failure, finding = text, files.run(file, memory.before, intent.hide(intents[plain_name], now))
+    if intent.excuses(intents[plain_name], (finding or {}).cause) then text = nil end
   end
-  row.found = memory.found[name]
+  local is_goal = finding and finding.only_alerts
+  memory.unmet, memory.advice = memory.unmet or {}, memory.advice or {}
+  row.unmet = if_lasting(memory.unmet, file, is_goal and text or nil, now.at_ms)
+  row.harm = if_lasting(memory.since, file, not is_goal and text or nil, now.at_ms)
+  if row.harm and not memory.found[name] then
+    memory.found[name], memory.advice[name] = row.harm, intent.advice(plain_name, (finding or {}).cause)
+  end
+  row.suspects = not (row.harm or is_goal) and text or nil
+  row.error, row.found, row.advice = failure, memory.found[name], memory.found[name] and memory.advice[name]
   return row
 end
 
---- Asks again the guards that have found harm before the baseline was taken.
+---@class kv.GuardRun
+---@field view kv.View
+---@field guards kv.GuardFile[]
+---@field observation kv.Observation
+---@field protect function
+---@field error? string  why the guards lack the facts of scopes
+
+--- Returns a function that asks the guard with this index about a memory.
+---@param run kv.GuardRun
 ---@param memory kv.GuardMemory
----@param changes kv.Accepted[]
----@param guards kv.GuardFile[]
+---@param now kv.Facts
+---@return fun(index: integer): kv.GuardRow
+local function interview(run, memory, now)
+  local explained = causes.explain(memory.tally, now)
+  local ok, intents = run.protect(function() return require 'lib.guards.observe'(run.view, memory, explained, run.observation) end)
+  if not ok then run.error, intents, explained.scopes = 'those that need the facts of scopes: ' .. tostring(intents), {}, nil end
+  return function(i) return ask(run.guards[i], memory, explained, intents) end
+end
+
+--- Asks again the guards that have found harm before the baseline was taken.
+---@param run kv.GuardRun
+---@param memory kv.GuardMemory
 ---@param rows kv.GuardRow[]
 ---@param now kv.Facts
-local function follow_earlier(memory, changes, guards, rows, now)
+local function follow_earlier(run, memory, rows, now)
   local kept = assert(memory.earlier)
   causes.forget(kept.tally, now)
-  causes.count(kept.tally, changes, now)
-  local explained = causes.explain(kept.tally, now)
-  earlier.report(memory, rows, function(i) return ask(guards[i], kept, explained) end, now.at_ms)
+  causes.count(kept.tally, run.observation.question.changes, now)
+  kept.before.settings = kept.before.settings or memory.settings
+  earlier.report(memory, rows, interview(run, kept, now), now.at_ms)
+end
+
+--- Notes the settings of this policy, and in a new `before` those of the one that it replaces.
+---@param run kv.GuardRun
+---@param memory kv.GuardMemory
+---@param old? kv.GuardMemory
+local function note_settings(run, memory, old)
+  local ok, settings = run.protect(function() return require('lib.guards.baseline').settings(run.view, run.observation.checksums) end)
+  memory.before.settings = memory.before.settings or old and old.settings or ok and settings or nil
+  memory.settings, memory.unmet = ok and settings or nil, memory.unmet or old and old.unmet
+end
+
+---@param row kv.GuardRow
+---@return string
+local function reason_for_rollback(row)
+  local harm, advice = ('guard %s: %s'):format(row.name, row.found), row.advice and '; ' .. row.advice or ''
+  if #harm + #advice <= ROLLBACK_BYTES_MAX then return harm .. advice end
+  return harm:sub(1, math.max(0, ROLLBACK_BYTES_MAX - #advice - #'...')):gsub('[\192-\255][\128-\191]*$', '') .. '...' .. advice
 end
 
 ---@param memory kv.GuardMemory
@@ -178,8 +243,8 @@ local function verdict_of(memory, question, rows, now)
   verdict.is_calm = rows[1] and not (trial or next(memory.since) or question.changes[1]) -- the next run may wait longer
   if trial then verdict.splits = trials.allowed_splits(memory, now) end
   for _, row in ipairs(rows) do
-    if row.harm then verdict.harms = verdict.harms + 1 end
-    if row.found and trial then verdict.rollback = verdict.rollback or ('guard %s: %s'):format(row.name, row.found) end
+    if row.harm or row.unmet then verdict.harms = verdict.harms + 1 end
+    if row.found and trial then verdict.rollback = verdict.rollback or reason_for_rollback(row) end
   end
   return verdict
 end
@@ -190,26 +255,35 @@ end
 ---@param paths table<string, string|false>  files that may be guards -> the source, if it is the user's
 ---@param protect function  like pcall(), and also ends an endless loop
 ---@param isolate function  calls a function, and forgets the modules that it has loaded
-return function(view, question, digest, paths, protect, isolate)
+---@param checksums? table<string, number>  of the user's files, and of the 'parameters'
+return function(view, question, digest, paths, protect, isolate, checksums)
   local policy = tostring(question.stamp) .. (question.is_pushed and '' or ' ' .. digest)
   local memory, now, rows = question.memory, facts.of(view), {}
   local is_informed = view.session_ms >= REPORTS_MS
+  local run = { view = view, guards = files.load(paths, protect, isolate), protect = protect,
+    observation = { question = question, checksums = checksums or {}, named = {} } }
+  for _, file in ipairs(run.guards) do run.observation.named[file.scope or 'cluster'] = true end
   if not memory or memory.policy ~= policy then memory, question.passed_ms = begin(question, policy, now, is_informed), 0 end
   if is_informed then
     if memory.is_early then complete_before(memory, now) end
     forget_old(memory, now)
     causes.forget(memory.tally, now)
   end
+  note_settings(run, memory, question.memory)
   causes.count(memory.tally, question.changes, now)
   if is_informed then
     count_missed(view, memory, now, protect)
-    local guards, explained = files.load(paths, protect, isolate), causes.explain(memory.tally, now)
-    for i, file in ipairs(guards) do rows[i] = ask(file, memory, explained) end
+    local ask_guard = interview(run, memory, now)
+    for i in ipairs(run.guards) do rows[i] = ask_guard(i) end
     trials.excuse(memory, rows)
-    if memory.earlier then follow_earlier(memory, question.changes, guards, rows, now) end
+    if memory.earlier then follow_earlier(run, memory, rows, now) end
     if memory.trial and view.pause_ms == 0 then trials.advance(memory, question) end
+  elseif memory.before.at_ms == now.at_ms and now.leaders == now.regions and now.ops_per_s > 0 then
+    interview(run, memory, now) -- the reports are complete already, as in a preview: this completes `before`
   end
   memory.by_hand = (memory.trial or memory.undone) and with_ids(memory.by_hand or {}, question.split_by_hand)
   view.trace.undone, view.trace.by_hand = memory.undone, memory.by_hand -- for passes/merges.lua
-  return verdict_of(memory, question, rows, now)
+  local verdict = verdict_of(memory, question, rows, now)
+  verdict.report.error = run.error
+  return verdict
 end

@@ -140,7 +140,9 @@ rules.failures = hooks.finish
 ---@return table<string, string>?
 function rules.unmet(view)
   local of_view = rules.of(view)
-  return of_view.soft and unmet.find(of_view, cached('verdicts', of_view.soft, function() return {} end))
+  local texts = of_view.soft and unmet.find(of_view, cached('verdicts', of_view.soft, function() return {} end))
+  if view.trace then view.trace.unmet_rules = texts end -- for the guards
+  return texts
 end
 
 --- Calls every hook of every rule, also if the view has no region in its scope. Raises the first error.

@@ -10,6 +10,7 @@ host = { call = function() end, verb = function() end, sleep = function() end, w
 ---@field argument? string its placeholder in the help; nil: the option is a flag
 ---@field letter? string
 ---@field repeats? boolean it may be given several times; `run` gets a list
+---@field implies? string an earlier flag that it also sets
 ---@field field? string the argument of the verb that it sets; default: the name, with _ for -
 
 ---@class kv.Command how a shipped verb appears in the command line. What is left out is derived from the verb

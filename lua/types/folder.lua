@@ -47,7 +47,9 @@ function modules(folder) end
 
 ---@class kv.Guard what a file of guards/ returns
 ---@field doc string
----@field harm fun(before: kv.Facts, now: kv.FactsNow): string?, kv.Cause? what is wrong, and what has caused it; nothing: all is well
+--- Returns what is wrong, and what has caused it; nothing: all is well. With `true` as a third result it only raises an alert.
+---@field harm fun(before: kv.Facts, now: kv.FactsNow): string?, kv.Cause?, boolean?
+---@field scope? { namespace: string }|{ rule: string } what `scope` of the facts describes; the namespace may be a pattern
 ---@field lasting_ms? number|string the harm counts when it has lasted so long; default: at once
 
 ---@class kv.Facts the cluster at one time
@@ -62,10 +64,67 @@ function modules(folder) end
 ---@field hot_ops_per_s number
 ---@field usable number of stores
 ---@field stores table<string, kv.StoreFacts> by id, as text. `before` has at most 100
+---@field scope kv.ScopeFacts of the guard's `scope`; default: the cluster
+--- By name: 'cluster', 'namespace shop', 'rule eu', and 'family tenant-*' if a guard names it. `before` has the 64 busiest and
+--- those that guards name, and zones only for the latter and the cluster.
+---@field scopes? table<string, kv.ScopeFacts>
+---@field places? kv.Place[] only in `before`, for lib/guards/effects.lua
+---@field settings kv.Settings only in `before`: of the policy of the baseline
 
 ---@class kv.FactsNow: kv.Facts
 ---@field causes kv.Cause[] of the policy's changes since `before`; the most active first
 ---@field calm_ms number since `before`, or since a store last became usable or ceased to be
+---@field changed table<string, 'added'|'edited'|'removed'> the files, and the 'parameters', that differ from the baseline's
+---@field quotas kv.QuotaReport
+---@field weakened? kv.Weakened[] some regions that the policy has made less redundant
+---@field unsplit? kv.Unsplit[] some regions that are over max_bytes or max_ops
+---@field unrepaired? kv.Unrepaired a region that the policy of the baseline would have repaired by now
+---@field unmet_rules? kv.UnmetRule[]
+
+---@class kv.ZoneFacts the callers of a scope in one zone. A time is a mean; 0: no such requests, or no store in the zone
+---@field bytes number of the voters in this zone
+---@field ops_per_s number
+---@field reads_per_s number
+---@field writes_per_s number
+---@field refused_per_s number its share of the scope's
+---@field read_ms number the round trip to the leader
+---@field write_ms number that, the leader's sync, and its round trip to a majority
+--- Only in `now`: what these requests would take at the places of the baseline, and what they take by the policy's doing.
+---@field effect? table<'read'|'write', { was_ms: number, is_ms: number }>
+
+---@class kv.ScopeFacts a region that several scopes share counts for each
+---@field regions number
+---@field bytes number of one replica
+---@field ops_per_s number that are served
+---@field reads_per_s number
+---@field writes_per_s number
+---@field refused_per_s number attempts, by quotas or overload. A rule has those of all namespaces that it reaches into
+---@field read_ms number the mean of all zones
+---@field write_ms number
+---@field queued_ms number that a request waits in the queues of stores, on top of that
+---@field zones table<string, kv.ZoneFacts>
+---@field slowed_by? kv.Cause only in `now`: what has added most latency
+---@field own_bytes? number only in `before`: of a namespace with a quota, without its neighbours
+
+---@class kv.Weakened
+---@field region string
+---@field was { voters: integer, zones: integer, survives_zone: boolean }
+---@field is { voters: integer, zones: integer, survives_zone: boolean }
+---@field allowed_zones integer in which the hard rules allow its voters
+---@field cause kv.Cause
+
+---@class kv.Unsplit
+---@field region string
+---@field bytes number
+---@field ops_per_s number 0 below split.min_bytes
+---@field max_bytes number
+---@field max_ops number
+---@field age_ms number
+---@field rule? string that restricts its splits
+---@field cause? kv.Cause nil: nothing that this revision has changed
+
+---@alias kv.Unrepaired { region: string, store: string, down_ms: number, cause: kv.Cause }
+---@alias kv.UnmetRule { text: string, cause: kv.Cause? }
 
 ---@class kv.StoreFacts
 ---@field usable boolean it is up, has room, is not in maintenance, and its flags let it lead
@@ -76,6 +135,8 @@ function modules(folder) end
 ---@field ops_per_s number of the regions that it leads
 ---@field cpu number
 ---@field p99_ms number
+---@field bytes number of its replicas
+---@field free number the fraction of its disk
 --- Only in `now`: what transfers have brought since the store last had about its share.
 ---@field brought? table<'leaders'|'ops_per_s', { amount: number, cause: kv.Cause? }>
 
@@ -83,6 +144,7 @@ function modules(folder) end
 ---@field name string such as 'rule eu' or 'passes/load.lua'
 ---@field file? string as in its proposals
 ---@field is_rule boolean
+---@field is_failure? boolean of a script: nobody intends that
 ---@field reason string the latest one
 ---@field at_ms number of the latest one
 ---@field moves number
@@ -93,4 +155,4 @@ function modules(folder) end
 ---@field moved_ops_per_s number the load of the regions in its moves and transfers
 ---@field quiet_splits number of regions with little load, and neither for `split_at` nor for contention
 ---@field tiny_splits number those of them with little data
----@field returns number[] for a sample of the regions that it keeps moving: how often each went back to a store under the same load
+---@field returns number[] for up to 64 regions that it keeps moving: how often each went back to a store under the same load

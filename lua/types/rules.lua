@@ -60,6 +60,7 @@
 ---@field split? false|{ max_bytes?: number|string, max_keys?: number, max_ops?: number }
 ---@field repair_first? boolean its regions are repaired before others
 ---@field max_down_ms? integer|string its replicas stay on a store that is down for this long, if that exceeds placement.max_down_ms
+---@field intended? string|string[] the guards whose harm is meant, such as 'leaders'
 ---@field merge? boolean
 ---@field balance? boolean
 ---@field scatter? boolean

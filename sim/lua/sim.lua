@@ -33,7 +33,7 @@ local open_capture = require 'flotilla.sim.captured'
 local tables = require 'flotilla.sim.tables'
 
 for _, subject in ipairs { 'time', 'stores', 'network', 'regions', 'scripts', 'decisions', 'data', 'assertions', 'describe', 'hosted',
-  'quotas', 'printed' } do
+  'quotas', 'printed', 'trial' } do
   require('flotilla.sim.' .. subject)
 end
 

@@ -22,6 +22,13 @@ local function last_change() return c:admin('policy.history')[1].change end
 
 local function trial_status() return c:admin('policy.guards')[1].status end
 
+local function leaders_status()
+  for _, row in ipairs(c:admin 'policy.guards') do
+    if row.name == 'leaders' then return row.status end
+  end
+  return ''
+end
+
 local function wait_for(ask, pattern, seconds)
   for _ = 1, seconds / 10 do
     if not ask():find(pattern) then c:run(10) end
@@ -67,7 +74,7 @@ describe('a trial that continues another one', function()
   it('passes if it corrects the first, and is the next baseline', function()
     split_users()
     push(ON_2, 120000)
-    wait_for(function() return c:admin('policy.guards')[3].status end, '^waits whether this lasts: store 2 leads', 30)
+    wait_for(leaders_status, '^waits whether this lasts: store 2 leads', 30)
     push(HARMLESS, 60000)
     wait_for(trial_status, '^passed', 300)
     restart_pd_leader()

@@ -15,7 +15,8 @@ local function of_store(store)
   local usable = store.state == 'up' and not flags.maintenance and flags.leaders ~= false
     and store.available_bytes >= FREE_MIN * store.capacity_bytes
   return { usable = usable, share = usable and (flags.weight or 1) or 0, zone = store.labels.zone, regions = expected.regions,
-    leaders = expected.leaders, ops_per_s = expected.ops_per_s, cpu = store.cpu, p99_ms = store.p99_ms }
+    leaders = expected.leaders, ops_per_s = expected.ops_per_s, cpu = store.cpu, p99_ms = store.p99_ms, bytes = expected.bytes,
+    free = store.capacity_bytes > 0 and store.available_bytes / store.capacity_bytes or 1 }
 end
 
 ---@param sum number

@@ -4,11 +4,20 @@
 -- have plain modules: a guard is a table with the function `harm`.
 
 local facts = require 'lib.guards.facts'
+local families = require 'lib.families'
 local units = require 'lib.units'
 
 local files = {}
 
-local FIELDS = { doc = true, harm = true, lasting_ms = true }
+---@type table<string, { doc: string, what: string }>  `help` in the console shows them
+files.fields = {
+  doc = { doc = 'what the guard watches for', what = 'a text' },
+  harm = { doc = 'function(before, now), what is wrong and its cause, or nothing', what = 'a function' },
+  lasting_ms = { doc = 'the harm counts when it has lasted so long; default: at once', what = 'a time, such as 30000 or "2m"' },
+  scope = { doc = 'what before.scope and now.scope describe; default: the cluster',
+    what = "{ namespace = 'shop' }, { namespace = 'tenant-*' } or { rule = 'eu' }" },
+}
+
 local TEXT_BYTES_MAX = 220
 local RETRY_MS = 600000 -- a guard that did not end would delay plans, so it rests for this long
 local ENDLESS = 'it does not end within its limits of instructions and memory: does it loop?'
@@ -17,8 +26,15 @@ local ENDLESS = 'it does not end within its limits of instructions and memory: d
 ---@field name string
 ---@field doc? string
 ---@field lasting_ms number
+---@field scope? string  its name in `scopes` of the facts
+---@field is_shipped? boolean
 ---@field call fun(before: kv.Facts, now: kv.FactsNow): boolean, any, any  results as of pcall(); after an error, true: it looped
 ---@field rests_until? number
+
+---@class kv.Finding what a guard has returned
+---@field text string  with the cause
+---@field cause? kv.Cause
+---@field only_alerts boolean
 
 local loaded = {} ---@type table<string, kv.GuardFile|false>  by path; false: a plain module
 
@@ -43,14 +59,31 @@ local function is_guard(given) return type(given) == 'table' and type(rawget(giv
 ---@return boolean
 local function looks_like_guard(text) return text:find '%f[%w_]harm%s*[=(]' ~= nil end
 
+--- Returns the name of a guard's scope in the facts.
+---@param scope any
+---@return string? name
+---@return string? mistake
+local function scope_name(scope)
+  if scope == nil then return 'cluster' end
+  local field, name = next(type(scope) == 'table' and scope or {})
+  if field ~= 'namespace' and field ~= 'rule' or type(name) ~= 'string' or next(scope, field) then
+    return nil, ("'scope' must be %s; for a range of keys, name a rule with that scope"):format(files.fields.scope.what)
+  end
+  local mistake = field == 'namespace' and families.why_invalid(name)
+  if mistake then return nil, "'scope': " .. mistake end
+  return ('%s %s'):format(field == 'namespace' and families.is_pattern(name) and 'family' or field, name)
+end
+
 --- Checks the fields of a guard.
 ---@param guard kv.Guard
 ---@return number? lasting_ms
 ---@return string? mistake
 local function check(guard)
   for field in pairs(guard) do
-    if not FIELDS[field] then return nil, ("unknown field '%s' (there are doc, harm, lasting_ms)"):format(tostring(field)) end
+    if not files.fields[field] then return nil, ("unknown field '%s' (there are doc, harm, lasting_ms, scope)"):format(tostring(field)) end
   end
+  local _, mistake = scope_name(rawget(guard, 'scope'))
+  if mistake then return nil, mistake end
   if type(rawget(guard, 'doc')) ~= 'string' then return nil, "a guard needs the text 'doc', which says what it watches for" end
   local given = rawget(guard, 'lasting_ms') or 0
   local ms = units.number('lasting_ms', given) or given
@@ -71,19 +104,22 @@ function files.describe(path, text)
   return { summary = 'a guard: ' .. guard.doc }
 end
 
---- Calls a guard, and returns its harm with the cause as one text.
 ---@param guard kv.Guard
 ---@param before kv.Facts
 ---@param now kv.FactsNow
----@return string?
+---@return kv.Finding?
 local function describe_harm(guard, before, now)
-  local harm, cause = guard.harm(before, now)
+  local harm, cause, only_alerts = guard.harm(before, now)
   if not harm then return nil end
   if type(harm) ~= 'string' or cause and (type(cause) ~= 'table' or type(cause.reason) ~= 'string') then
     error('harm() must return nothing, or a text and perhaps one of now.causes', 0)
   end
-  if not cause then return shortened(harm) end
-  return ('%s, because of %s'):format(shortened(harm), cause.is_rule and cause.name or ('proposals such as "%s"'):format(cause.reason))
+  local finding = { text = shortened(harm), only_alerts = only_alerts == true }
+  if not cause then return finding end
+  local name = (cause.is_rule or not cause.moves) and cause.name or ('proposals such as "%s"'):format(cause.reason)
+  finding.text = ('%s, because of %s'):format(finding.text, name)
+  finding.cause = { name = tostring(name), is_rule = cause.is_rule, file = tostring(cause.file), is_failure = cause.is_failure }
+  return finding
 end
 
 ---@param name string
@@ -94,11 +130,17 @@ local function broken(name, why) return { name = name, lasting_ms = 0, call = fu
 --- A user's file and its modules run anew each time, and get copies. So they neither fill the plans' memory, nor spoil the facts.
 ---@param isolate function
 ---@param module string
+---@param scope string
 ---@param before kv.Facts
 ---@param now kv.FactsNow
----@return string?
-local function describe_own_harm(isolate, module, before, now)
-  return isolate(describe_harm, isolate(require, module), facts.copy(before), facts.copy(now))
+---@return kv.Finding?
+local function describe_own_harm(isolate, module, scope, before, now)
+  before, now = facts.copy(before), facts.copy(now)
+  before.scope, now.scope = (before.scopes or {})[scope], (now.scopes or {})[scope]
+  if not now.scope and scope ~= 'cluster' then
+    error(now.scopes and ("there is no %s, which its 'scope' names"):format(scope) or 'the facts of its scope are missing', 0)
+  end
+  return isolate(describe_harm, isolate(require, module), before, now)
 end
 
 ---@param path string
@@ -114,11 +156,12 @@ local function load_file(path, name, own_text, protect, isolate)
   if not is_guard(guard) then return false end
   local lasting_ms, mistake = check(guard)
   if not lasting_ms then return broken(name, mistake) end
+  local scope = scope_name(guard.scope)
   local function call(before, now)
-    if own_text then return protect(describe_own_harm, isolate, module_of(path), before, now) end
+    if own_text then return protect(describe_own_harm, isolate, module_of(path), scope, before, now) end
     return protect(describe_harm, guard, before, now)
   end
-  return { name = name, doc = shortened(guard.doc), lasting_ms = lasting_ms, call = call }
+  return { name = name, doc = shortened(guard.doc), lasting_ms = lasting_ms, scope = scope, is_shipped = not own_text, call = call }
 end
 
 --- Returns the guards, sorted by name.
@@ -143,13 +186,14 @@ end
 ---@param now kv.FactsNow
 ---@return string? harm
 ---@return string? failure
+---@return kv.Finding?
 function files.run(file, before, now)
   if now.at_ms < (file.rests_until or 0) then return nil, ENDLESS end
   file.rests_until = now.at_ms + RETRY_MS -- also if it ends the run of all guards
   local ok, result, has_looped = file.call(before, now)
   if has_looped then return nil, ENDLESS end
   file.rests_until = nil
-  if ok then return result end
+  if ok then return result and result.text, nil, result end
   return nil, type(result) == 'string' and shortened(result) or 'it raises an error that is no text'
 end
 

@@ -7,23 +7,29 @@ local report = {}
 ---@param given kv.GuardReport
 ---@return string[] harms  also those that are over
 ---@return string[] failures
+---@return table<string, true> mild  the names of the guards whose harms --strict accepts
 function report.warnings(given)
+  local mild = {}
   local harms, failures = {}, { given.error and 'the guards give no verdict: ' .. given.error:match '^[^\n]*' }
   for _, guard in ipairs(given.guards or {}) do
     if guard.found then harms[#harms + 1] = ('guard %s: %s'):format(guard.name, guard.harm or guard.found) end
+    if guard.unmet and not guard.found then harms[#harms + 1] = ('guard %s: %s'):format(guard.name, guard.unmet) end
+    mild[guard.name] = guard.only_warns
     if guard.error then failures[#failures + 1] = ('guard %s gives no verdict: %s'):format(guard.name, guard.error) end
   end
-  return harms, failures
+  return harms, failures, mild
 end
 
 --- Returns true if --strict refuses a policy with these harms. A rule may ask for all leaders in one place, as for a primary
 --- site, and their requests go with them. So such a pile counts only if the proposals of a pass have made it.
 ---@param harms string[]  of a preview
+---@param mild? table<string, true>  as report.warnings() returns it
 ---@return boolean
-function report.refuses(harms)
+function report.refuses(harms, mild)
   for _, harm in ipairs(harms) do
     local guard = harm:gsub('^in the replay, ', ''):match '^guard (.-):'
-    if guard ~= 'leaders' and guard ~= 'traffic' or harm:find ', because of proposals ' then return true end
+    local is_asked_for = (guard == 'leaders' or guard == 'traffic') and not harm:find ', because of proposals '
+    if not is_asked_for and not (mild or {})[guard] then return true end
   end
   return false
 end
@@ -32,8 +38,9 @@ end
 ---@return string
 local function status_of(guard)
   if guard.error then return 'no verdict: ' .. guard.error end
-  if guard.harm then return guard.harm end
+  if guard.harm or guard.unmet then return guard.harm or guard.unmet --[[@as string]] end
   if guard.suspects then return 'waits whether this lasts: ' .. guard.suspects end
+  if guard.intended then return 'intended: ' .. guard.intended end
   return guard.found and 'no harm now; earlier: ' .. guard.found or 'watches for ' .. guard.doc
 end
 
@@ -57,7 +64,7 @@ function report.rows(answer)
     rows[1] = { name = '(trial)', ok = given.has_passed ~= false, status = trial_status(given), left_ms = given.trial_left_ms }
   end
   for _, guard in ipairs(given.guards or {}) do
-    rows[#rows + 1] = { name = guard.name, ok = not guard.harm and not guard.error, status = status_of(guard) }
+    rows[#rows + 1] = { name = guard.name, ok = not (guard.harm or guard.unmet or guard.error), status = status_of(guard) }
   end
   if not (given.guards or {})[1] then
     local why = given.error or 'a new PD leader needs up to 30 s for it. If this stays, its scripts have no guards'

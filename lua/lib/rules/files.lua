@@ -46,6 +46,7 @@ local FAMILIES_OBEYED_BY = { 'lib.rules.hard', 'lib.rules.soft', 'lib.rules.unme
 ---@field given kv.Rule  as the file has returned it
 ---@field written? kv.Rule  if `given` has only the fields for a family as a whole: all of them
 ---@field apart? table<string, true>  the rules that its `apart_from` names, or whose `apart_from` names it
+---@field intended? string[]  the names of guards
 ---@field version? integer  of the cluster, which it needs at least
 ---@field has_units? boolean  a size or a time was written as text; `given` now has its number
 ---@field where fun(field: string): string  "rules/eu.lua:3": the line that sets the field
@@ -214,6 +215,20 @@ local function check_combinations(rule)
   end
 end
 
+-- Returns the guards that `intended` names.
+---@param rule kv.CheckedRule
+---@return string[]?
+local function intended_guards(rule)
+  local given, guards = rule.given.intended, {}
+  if not given then return nil end
+  for _, module in ipairs(modules 'guards') do guards[module:sub(#'guards.' + 1)] = true end
+  local names = type(given) == 'table' and given or { given }
+  for _, name in ipairs(names) do
+    if not guards[name] then files.fail(rule, 'intended', ('there is no guard %s: %s'):format(show(name), suggest(name, guards))) end
+  end
+  return names
+end
+
 ---@param given any
 ---@param name string  unless the rule has its own
 ---@param file string
@@ -231,6 +246,7 @@ local function check_rule(given, name, file, line_of)
   rule.name, rule.scope = given.name or name, assert(scope)
   rule.scope.family = members.family_of(included, excluded)
   check_combinations(rule)
+  rule.intended = intended_guards(rule)
   if given.lowest_latency then rule.given = latency.with_preferences(given) end
   return rule
 end
@@ -375,7 +391,7 @@ function files.check(modules, line_of)
       pieces, rule.version = pieces + #rule.scope.bounds / 2, version_of(given)
       check_obeyed(rule)
       if rule.has_units then rule.version = math.max(rule.version or 0, 6) end -- no other module sees the units
-      if rule.scope.family then rule.version = FAMILIES_VERSION end
+      if rule.scope.family or rule.intended then rule.version = FAMILIES_VERSION end
       if pieces > PIECES_MAX then files.fail(rule, 'scope', ('the scopes of all rules have more than %d ranges'):format(PIECES_MAX)) end
       rules[#rules + 1], by_name[rule.name] = rule, rule
     end

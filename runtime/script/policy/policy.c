@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/crc32c.h"
 #include "base/must.h"
 #include "pd/check_proposal.h"
 #include "sandbox/blame.h"
@@ -397,15 +398,34 @@ static int isolate(lua_State *L)
     return status == 0 ? 1 : lua_error(L);
 }
 
+struct judging {
+    const struct value *question;
+    uint32_t params_checksum;
+};
+
+/* Pushes a table from the paths of the user's files, and from "parameters", to their checksums. */
+static void push_checksums(lua_State *L, const struct script_sources *sources, uint32_t of_params)
+{
+    lua_newtable(L);
+    lua_pushnumber(L, of_params);
+    lua_setfield(L, -2, "parameters");
+    for (size_t i = 0; i < script_sources_count(sources); i++)
+        if (script_sources_is_own(sources, i) &&
+            script_sources_is_users(sources, script_sources_name(sources, i))) {
+            lua_pushnumber(L, crc32c(0, script_sources_text(sources, i)));
+            lua_setfield(L, -2, script_sources_name(sources, i));
+        }
+}
+
 static int call_judge(lua_State *L)
 {
-    const struct value *const *question = lua_touserdata(L, 1);
+    const struct judging *j = lua_touserdata(L, 1);
     const struct script_sources *sources = script_state_of(L)->sources;
     lua_getglobal(L, "require");
     script_sources_push_shipped(sources, L, "lib.guards");
     lua_call(L, 1, 1);
     script_object_push_view(L);
-    script_marshal_push(L, *question);
+    script_marshal_push(L, j->question);
     lua_pushstring(L, script_sources_digest(sources));
     lua_newtable(L);
     for (size_t i = 0; i < script_sources_count(sources); i++) {
@@ -413,7 +433,7 @@ static int call_judge(lua_State *L)
         if (strstr(name, "guards/") == NULL)
             continue;
         struct bytes text = script_sources_text(sources, i);
-        if (script_sources_is_own(sources, i))
+        if (script_sources_is_users(sources, name))
             lua_pushlstring(L, text.len > 0 ? (const char *)text.data : "", text.len);
         else
             lua_pushboolean(L, false);
@@ -421,7 +441,8 @@ static int call_judge(lua_State *L)
     }
     lua_pushcfunction(L, script_limit_guard);
     lua_pushcfunction(L, isolate);
-    lua_call(L, 6, 1);
+    push_checksums(L, sources, j->params_checksum);
+    lua_call(L, 7, 1);
     script_marshal_read(L, lua_gettop(L), SCRIPT_MARSHAL_STRICT);
     return 0;
 }
@@ -430,9 +451,14 @@ void script_policy_judge(struct script_bundle *b, const struct script_stop *stop
                          const struct value *question, struct script_plan *plan)
 {
     struct err e = { 0 };
+    struct judging j = { .question = question };
+    struct buf params = { 0 };
+    if (b->given != NULL && value_pack(b->given, &params) == ERR_OK)
+        j.params_checksum = crc32c(0, buf_bytes(&params));
+    buf_free(&params);
     b->state->view = view;
     if (script_policy_has_guards(b->sources) &&
-        script_state_run(b->state, stop, call_judge, &question, &e) == ERR_OK)
+        script_state_run(b->state, stop, call_judge, &j, &e) == ERR_OK)
         plan->verdict = script_marshal_take(b->state);
     b->state->view = NULL;
     if (value_get(plan->verdict, "memory") == NULL) {
