@@ -198,6 +198,7 @@ function view:region(id) end
 ---@field to? kv.U64|number
 ---@field learner? boolean move: the new replica stays a learner
 ---@field reason string 1 to 239 bytes
+---@field _line? string round:take() notes its caller here, for the error if the proposal is malformed
 ---@field file? string that wants it, such as 'rules/eu.lua'. round:take() sets this and the next field
 ---@field boundary? boolean split: the key is wanted whatever the region's size, so the guard `regions` does not count it
 

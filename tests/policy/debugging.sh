@@ -31,6 +31,12 @@ is 6
 preview 0 -o raw
 [[ $out != *$'\n'* ]] || failed "more than one line: $out"
 
+pass 'print(region) print(round.view) print(region.id, keys.INF, nil)'
+check 0
+errs " id = u64('1'), "
+errs ' region_count = '
+errs 'passes/mine.lua:2: 1 keys.INF nil'
+
 case_of 'print is bounded, and harmless for a terminal'
 pass "local t = {} t.t = t print(t) print('\\27[2J') for i = 1, 1e4 do print(i, ('x'):rep(2000)) end"
 check 0
@@ -46,6 +52,15 @@ case_of "an error names the user's innermost line"
 pass "round:take(region, { kind = 'transfer_leader', to = region.leader })"
 check 1
 errs 'passes/mine.lua:2: a proposal needs a reason'
+pass "round:take(region, { kind = 'transfer', reason = 'nearer' })"
+check 1
+errs 'passes/mine.lua:2: plan() gave proposal'
+pass 'return round:must_wait(nil) -- a tail call'
+check 1
+errs 'passes/mine.lua:1: attempt to index'
+pass "return round:take(region, { kind = 'split', reason = 'large' })"
+check 1
+errs 'passes/mine.lua:1: plan() gave proposal'
 pass "require('placement').best(round.stores, nil)"
 check 1
 errs 'passes/mine.lua:2: attempt to index'

@@ -42,7 +42,7 @@ enum { KINDS = sizeof kinds / sizeof kinds[0] };
 
 /* ---- Reading a proposal -------------------------------------------------------------------- */
 
-/* Raises an error that begins with the file and line of plan(). */
+/* Raises an error that begins with the line that has made the proposal at stack index 4, or with that of plan(). */
 static int raise_plan_error(lua_State *L, const char *fmt, ...) PRINTF_LIKE(2, 3);
 static int raise_plan_error(lua_State *L, const char *fmt, ...)
 {
@@ -52,6 +52,11 @@ static int raise_plan_error(lua_State *L, const char *fmt, ...)
     va_start(args, fmt);
     vsnprintf(text, sizeof text, fmt, args);
     va_end(args);
+    if (lua_istable(L, 4)) {
+        lua_getfield(L, 4, "_line");
+        if (lua_isstring(L, -1))
+            return luaL_error(L, "%s: plan() %s", lua_tostring(L, -1), text);
+    }
     script_bundle_push_policy(L);
     lua_getfield(L, -1, "plan");
     lua_getinfo(L, ">S", &ar);
@@ -63,8 +68,8 @@ static int refuse_proposal(lua_State *L, size_t number, const char *what)
     return raise_plan_error(L, "gave proposal %zu: %s", number, what);
 }
 
-static const char *const fields[] = { "kind",    "region", "from", "to",      "key",
-                                      "learner", "reason", "file", "boundary" };
+static const char *const fields[] = { "kind",    "region", "from", "to",       "key",
+                                      "learner", "reason", "file", "boundary", "_line" };
 
 /* Raises an error if a proposal has an unknown field. This and the following functions get the stack `index` of the
  * proposal, and its `number` in the list that plan() has returned (from 1). */

@@ -6,9 +6,18 @@
 #include "sandbox/marshal.h"
 #include "sandbox/sandbox.h"
 
+/* Reads a table, or the plain fields of a view, store or region. The upvalue of its __index has their names. */
 static int read_table(lua_State *L)
 {
-    script_marshal_read(L, 1, SCRIPT_MARSHAL_LENIENT);
+    if (!lua_istable(L, 1) && luaL_getmetafield(L, 1, "__index") && lua_getupvalue(L, 2, 1)) {
+        lua_newtable(L); /* stack: 1 the object, 2 __index, 3 the names, 4 the fields */
+        for (lua_pushnil(L); lua_next(L, 3) != 0; lua_settop(L, 5)) {
+            lua_getfield(L, 1, lua_tostring(L, 5));
+            if (!lua_istable(L, -1) && !lua_isfunction(L, -1))
+                lua_setfield(L, 4, lua_tostring(L, 5));
+        }
+    }
+    script_marshal_read(L, lua_gettop(L), SCRIPT_MARSHAL_LENIENT);
     return 0;
 }
 
@@ -22,7 +31,7 @@ static void append_table(lua_State *L, int index, struct buf *line)
     if (lua_pcall(L, 1, 0, 0) == 0) {
         (void)!script_render(s->value, "lua", line);
     } else {
-        must_append(line, BYTES("(a table that is too large, or contains itself)"));
+        must_append(line, BYTES("(it is too large, contains itself, or is from an earlier plan)"));
         lua_pop(L, 1);
     }
     value_free(s->value);
@@ -52,7 +61,8 @@ int script_print(lua_State *L)
         return 0;
     /* All that can raise an error comes first, or `line` would leak. */
     for (int i = 1; i <= count; i++) {
-        if (!lua_istable(L, i) || luaL_getmetafield(L, i, "__tostring")) {
+        bool has_fields = lua_istable(L, i) || luaL_getmetafield(L, i, "__newindex");
+        if (!has_fields || luaL_getmetafield(L, i, "__tostring")) {
             script_sandbox_tostring(L, i);
             lua_replace(L, i);
         }

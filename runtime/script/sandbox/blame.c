@@ -17,6 +17,12 @@ static bool find_users_line(lua_State *L, const struct script_sources *sources, 
         lua_pop(L, 1);
         if (is_guard && level > 1)
             return false;
+        const char *first = lua_getlocal(L, ret, 1); /* see blame.h */
+        if (first != NULL && strcmp(first, "blamed") == 0 && lua_isfunction(L, -1) &&
+            lua_getinfo(L, ">S", ret))
+            ret->currentline = ret->linedefined;
+        else if (first != NULL)
+            lua_pop(L, 1);
         if (ret->source[0] == '@' && script_sources_is_users(sources, ret->source + 1))
             return true;
     }

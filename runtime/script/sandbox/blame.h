@@ -2,7 +2,10 @@
  *
  *   stack     lib/round.lua:257   passes/mine.lua:4   lib/round.lua:162   pd.lua:27
  *   before    lib/round.lua:257: attempt to index ...
- *   after     passes/mine.lua:4: attempt to index ... (in lib/round.lua:257) */
+ *   after     passes/mine.lua:4: attempt to index ... (in lib/round.lua:257)
+ *
+ * A function that has made a tail call is not on the stack. A caller can stand in for it: if its first parameter is
+ * named `blamed`, it counts as the first line of the function in that parameter. */
 #pragma once
 
 #include <lua.h>
