@@ -65,8 +65,7 @@ local function limit_of(tenant, field)
   return own and throttle and math.min(own, throttle) or own or throttle
 end
 
---- Sizes that are incomplete, as after a split or the election of a PD leader, are too small. They can show that a
---- namespace is full, but not that it has room again.
+--- After a split or the election of a PD leader, only bounds of the size are known. In doubt, nothing changes.
 ---@param tenant kv.Tenant
 ---@param params table
 ---@return boolean
@@ -74,7 +73,7 @@ local function is_full(tenant, params)
   local limit, size = tenant.limits.bytes, tenant.size
   if not limit then return tenant.was_full and tenant.is_blind == true end
   if size.bytes >= limit then return true end
-  return tenant.was_full and not (size.is_complete and size.bytes < params.resume * limit)
+  return tenant.was_full and size.most >= params.resume * limit
 end
 
 --- Returns the demands for one rate. A store that leads a region has one even without requests, since they may begin.
@@ -121,8 +120,8 @@ local function measure(decision, tenant, last)
     for _, usage in ipairs(tenant.usage) do sum = sum + usage[field] end
     used[field] = (1 - kept) * sum + kept * (last and last.used[field] or 0)
   end
-  local earlier_bytes = last and last.used.bytes
-  used.bytes = (size.is_complete or size.bytes > (earlier_bytes or 0)) and size.bytes or earlier_bytes
+  local earlier_bytes = last and last.used.bytes or (size.bytes > 0 or size.most == 0) and 0 or nil
+  used.bytes = earlier_bytes and math.max(size.bytes, math.min(earlier_bytes, size.most))
   if last and last.limited_ms and decision.at_ms - last.limited_ms < REFUSING_MS then decision.limited_ms = last.limited_ms end
   for _, usage in ipairs(tenant.usage) do
     if usage.is_limited then decision.limited_ms = decision.at_ms end

@@ -118,6 +118,14 @@ describe('a limit of bytes', function()
     assert.same({}, c:alerts())
   end)
 
+  it('frees a namespace that shares a region, if both together are small enough', function()
+    local c = shop 'bytes = 1000'
+    assert.is_true(is_full_at(c, 1000))
+    c.holds_splits, c.starts, c.namespaces.blog.bytes = true, { '' }, 500
+    assert.is_true(is_full_at(c, 500))
+    assert.is_false(is_full_at(c, 400))
+  end)
+
   it('changes nothing while a new PD leader has no sizes', function()
     for _, was_full in ipairs { true, false } do
       local c = shop 'bytes = 1000'

@@ -308,15 +308,16 @@ end
 --- Adds the alerts of one namespace that is near a limit, or at it.
 ---@param add kv.AddAlert
 ---@param row kv.QuotaRow
----@param warn number  the fraction of a limit that is near
-local function check_quota(add, row, warn)
+---@param report kv.QuotaReport
+local function check_quota(add, row, report)
   local name, raise = row.namespace, ('raise the limit in %s:'):format(row.file or '')
-  local function is_near(field) return row[field] and (row['used_' .. field] or 0) >= warn * row[field] end
+  local function is_near(field) return row[field] and (row['used_' .. field] or 0) >= report.warn * row[field] end
   local bytes = row.bytes and row.used_bytes and (': it has %s of %s'):format(size(row.used_bytes), size(row.bytes)) or ''
   local rates = { row.ops_per_s and ('%.0f of %.0f operations per second'):format(row.used_ops_per_s, row.ops_per_s) }
   rates[#rates + 1] = row.cores and ('%.3g of %.3g cores'):format(row.used_cores, row.cores)
   if row.is_full then
-    add('error', ('Namespace %s is full, and refuses writes%s.'):format(name, bytes), 'Delete keys, or ' .. raise, 'quota list')
+    add('error', ('Namespace %s is full, and refuses writes%s.'):format(name, bytes),
+      ('Delete keys until it is below %g %% of the limit, or %s'):format(100 * report.resume, raise), 'quota list')
   elseif is_near 'bytes' then
     add('warning', ('Namespace %s is nearly full%s.'):format(name, bytes), 'At the limit it refuses writes. Delete keys, or ' .. raise,
       'quota list')
@@ -345,7 +346,7 @@ local function check_quotas(add, report)
     counts[severity] = counts[severity] + 1
     if counts[severity] <= QUOTAS_SHOWN then add(severity, ...) end
   end
-  for _, row in ipairs(report.namespaces or {}) do check_quota(add_some, row, report.warn) end
+  for _, row in ipairs(report.namespaces or {}) do check_quota(add_some, row, report) end
   for _, row in ipairs(report.users or {}) do
     if row.connections and row.used_connections >= math.max(1, report.warn * row.connections) then
       add_some('warning', ('User %s has %.0f of %.0f connections to a node%s.'):format(row.user, row.used_connections, row.connections,

@@ -21,7 +21,7 @@ local quotas = {}
 
 local QUOTAS_VERSION = 7 -- of the cluster
 local UNHEARD_MS = 10000 -- a new PD leader waits at most this long for the first heartbeat of each store
-local NO_SIZE = { bytes = 0, is_complete = false, leaders = {}, boundaries = {} }
+local NO_SIZE = { bytes = 0, most = math.huge, leaders = {}, boundaries = {} }
 
 ---@class kv.QuotaTable
 ---@field namespaces? { id: integer, name: string, is_full: boolean?, weight: number?, ops_per_s: number?, cores: number? }[]
@@ -102,7 +102,7 @@ end
 local function survey_namespace(view, calls, name, id, sources, in_force)
   local last = survey and survey.namespaces[id]
   local size, old = sizes.of(view, id), last and last.limits or in_force
-  local bytes = math.max(size.bytes, not size.is_complete and decisions[id] and decisions[id].used.bytes or 0)
+  local bytes = math.max(size.bytes, math.min(size.most, decisions[id] and decisions[id].used.bytes or 0))
   local values, failed = limits.of(calls, sources, { name = name, id = id, bytes = bytes }, old)
   return { name = name, sources = sources, limits = values, size = size, is_blind = failed.bytes,
     shared_ms = size.boundaries[1] and (last and last.shared_ms or view.now) }

@@ -65,6 +65,7 @@ end
 ---@field namespaces? kv.QuotaRow[]
 ---@field users? { user: string, file: string, connections: integer?, used_connections: integer }[]
 ---@field warn? number  the fraction of a limit from which an alert is raised
+---@field resume? number  the fraction of its bytes below which a full namespace takes writes again
 ---@field warnings? string[]
 ---@field error? string  of a function, whose last result stays in force
 
@@ -97,7 +98,8 @@ local function rounded(x, step) return math.floor(x / step + 0.5) / (1 / step) e
 ---@param params table  those of quota.lua
 ---@return kv.QuotaReport
 function output.report(survey, tenants, decisions, connections, params)
-  local report = { namespaces = {}, users = survey.users, warn = params.warn, warnings = survey.warnings, error = survey.errors[1] }
+  local report = { namespaces = {}, users = survey.users, warn = params.warn, resume = params.resume,
+    warnings = survey.warnings, error = survey.errors[1] }
   for i, tenant in ipairs(tenants) do
     local known, decision = survey.namespaces[tenant.id], decisions[tenant.id]
     local used = decision.used

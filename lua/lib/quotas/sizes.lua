@@ -9,7 +9,7 @@ local sizes = {}
 
 ---@class kv.Size of a namespace
 ---@field bytes number         of one replica, in those of its own regions that are measured: the true size is no smaller
----@field is_complete boolean  `bytes` covers all its keys
+---@field most number          the true size is no larger; math.huge while a region is not measured
 ---@field leaders kv.U64[]     the stores that lead its regions
 ---@field boundaries string[]  the keys at which a region must be split, because it also has keys of other namespaces
 
@@ -24,23 +24,24 @@ end
 ---@return kv.Size
 function sizes.of(view, id)
   local from, to = first_key(id), first_key(id + 1)
-  local size, leads, counted_to = { bytes = 0, leaders = {}, boundaries = {} }, {}, from
+  local size, leads, counted_to = { bytes = 0, most = 0, leaders = {}, boundaries = {} }, {}, from
   for region in view:regions { start_key = from, end_key = to } do
     local start_key, end_key, leader = region.start_key, region.end_key, region.leader
     local begins_before, ends_after = start_key < from, end_key == keys.INF or end_key > to
     if begins_before then table.insert(size.boundaries, from) end
     if ends_after then table.insert(size.boundaries, to) end
     -- After a split, the estimate of a region may be half of a large neighbour's bytes.
-    if region.measured and not begins_before and not ends_after then
-      size.bytes = size.bytes + region.bytes
-      if start_key == counted_to then counted_to = end_key --[[@as string]] end
+    if region.measured then
+      size.most = size.most + region.bytes
+      if not begins_before and not ends_after then size.bytes = size.bytes + region.bytes end
+      if start_key <= counted_to then counted_to = ends_after and to or end_key --[[@as string]] end
     end
     if leader and not leads[leader] then
       leads[leader] = true
       table.insert(size.leaders, leader)
     end
   end
-  size.is_complete = counted_to == to
+  if counted_to ~= to then size.most = math.huge end
   return size
 end
 
