@@ -271,6 +271,7 @@ describe('the files of quotas/', function()
     { "{ namespace = 'a', bytes = 5 }, { namespace = 'b' }", 'the quota for "b" has no limit' },
     { "user = 'etl', bytes = 5", 'bytes is a limit for a namespace, not for a user' },
     { "user = 'etl', namespace = 'shop', bytes = 5", 'either a namespace or a user' },
+    { "user = 'etl, web', connections = 5", 'has no spaces' },
     { "user = 'etl-*', connections = 5", 'a user has no pattern' },
     { "namespace = { 'a', 'b' }, bytes = 5", 'namespace must be a name' },
     { "namespace = 't-.*', bytes = 5", 'no namespace has "." in its name' },
@@ -293,6 +294,12 @@ describe('the files of quotas/', function()
       { 'reports' })
     c:run(5)
     assert.same({ 'warning: quotas/a.lua:1: there is no namespace "reprots": did you mean "reports"?' }, c:alerts())
+  end)
+
+  it('give the stores only texts and numbers that they accept', function()
+    local c = tenants.new({ ['quotas/b\195\188ro.lua'] = "return { namespace = 'shop', weight = 2, ops_per_s = 1e30 }" }, { 'shop' })
+    c:run(5)
+    assert.same({ id = 1, name = 'quotas/b??ro.lua', weight = 2 }, c:in_force 'shop')
   end)
 
   it('tell the guards which refusals are intended', function()

@@ -157,6 +157,7 @@ local function check_quota(given, file, text)
     end
   end
   if kind == 'user' and families.is_pattern(subject) then fail(where(kind), 'a user has no pattern: return a list of quotas') end
+  if kind == 'user' and subject:find '[%c ]' then fail(where(kind), "a user's name has no spaces: return a list of quotas") end
   if kind == 'namespace' and families.why_invalid(subject) then fail(where(kind), '%s', families.why_invalid(subject)) end
   for _, field in ipairs(fields.limits[other_kind]) do
     if given[field] ~= nil then fail(where(field), '%s is a limit for a %s, not for a %s', field, other_kind, kind) end

@@ -14,6 +14,7 @@ local limits = {}
 
 local REST_MS = 60000 -- a function that did not end would delay the shares of all, so it is left out for this long
 local TOLERANCE = 0.01 -- stores save their limits, so a result that differs by less from the last one is ignored
+local UNLIMITED = 1e15 -- this and more, such as math.huge, is no limit
 local TEXT_BYTES_MAX = 300
 
 ---@alias kv.Limits table<string, number?>  by field; nil: no limit
@@ -105,7 +106,7 @@ function limits.of(calls, sources, subject, last)
     local is_drift = value and old and type(quota.limits[field]) == 'function' and math.abs(value - old) <= TOLERANCE * old
     if not value then failed[field] = true end
     if not value or is_drift then value = old end
-    values[field] = value ~= math.huge and value or nil
+    values[field] = value and value < UNLIMITED and value or nil
   end
   return values, failed
 end

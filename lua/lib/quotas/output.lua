@@ -8,13 +8,18 @@ local output = {}
 local FILE_BYTES_MAX, LINES_MAX, WARNINGS_MAX = 100, 20, 5
 local SHARED_MS = 120000 -- by then a namespace should have been split off
 
+--- Returns a path as the table may have it: short, and of printable characters.
+---@param file string
+---@return string
+local function shown(file) return (file:sub(1, FILE_BYTES_MAX):gsub('[^ -~]', '?')) end
+
 --- Returns the file that messages name: of all that limit a namespace, the one that is most likely to refuse requests.
 ---@param sources kv.Sources
 ---@param is_full? boolean
 ---@return string
 function output.file_of(sources, is_full)
   local quota = is_full and sources.bytes or sources.ops_per_s or sources.cores or sources.bytes or sources.weight
-  return quota.file:sub(1, FILE_BYTES_MAX)
+  return quota.file
 end
 
 -- ---- For the stores -----------------------------------------------------------------------------------------------
@@ -28,11 +33,11 @@ function output.table(survey, tenants, decisions)
   local namespaces, users = {}, {}
   for _, tenant in ipairs(tenants) do
     local known, is_full, limits = survey.namespaces[tenant.id], decisions[tenant.id].is_full, tenant.limits
-    namespaces[#namespaces + 1] = known and { id = tenant.id, name = output.file_of(known.sources, is_full), weight = limits.weight,
-      is_full = is_full or nil, ops_per_s = limits.ops_per_s, cores = limits.cores }
+    namespaces[#namespaces + 1] = known and { id = tenant.id, name = shown(output.file_of(known.sources, is_full)),
+      weight = limits.weight, is_full = is_full or nil, ops_per_s = limits.ops_per_s, cores = limits.cores }
   end
   for _, row in ipairs(survey.users) do
-    users[#users + 1] = row.connections and { name = row.user, connections = row.connections, file = row.file:sub(1, FILE_BYTES_MAX) }
+    users[#users + 1] = row.connections and { name = row.user, connections = row.connections, file = shown(row.file) }
   end
   return { namespaces = namespaces, users = users }
 end
