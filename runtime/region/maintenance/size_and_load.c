@@ -30,6 +30,7 @@
 
 #include <stdlib.h>
 
+#include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "storage/rows.h"
@@ -105,6 +106,15 @@ static unsigned growth_divisor(const struct region_load *load)
     return load->size.is_sampled ? GROWTH_DIVISOR / 2 : GROWTH_DIVISOR;
 }
 
+/* A full namespace takes writes again only after a measurement, and a single delete may have freed enough. */
+static bool may_have_room_again(const struct region *r)
+{
+    if (r->load.since.other_commands == 0 || r->meta.start.len < 4)
+        return false;
+    const struct quota *q = map_get_u64(&r->rs->quotas.by_ns, load_u32_be(r->meta.start.data));
+    return q != NULL && q->is_full && (!region_is_being_written(r) || is_measurement_old(r));
+}
+
 /* Returns true if this store leads the region, and the region was not measured since its range changed, has grown or
  * shrunk much since the last measurement, is quiet after many writes, or has a sample that is not enough. */
 static bool needs_measurement(const struct region *r)
@@ -117,6 +127,7 @@ static bool needs_measurement(const struct region *r)
                            load->since.other_bytes > part_of(r, growth_divisor(load));
     return r->role == RAFT_LEADER &&
            (!load->measured || has_other_size || (had_many_writes && is_quiet(r)) ||
+            may_have_room_again(r) ||
             (load->size.is_sampled && !is_sample_enough(r) && is_quiet(r)));
 }
 

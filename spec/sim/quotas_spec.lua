@@ -1,0 +1,79 @@
+-- Quotas on whole clusters. spec/quota_spec.lua has the details of the decisions.
+local sim = require 'flotilla.sim'
+
+local c
+after_each(function() c:close() end)
+
+local function shop() return c:quotas().namespaces.shop or {} end
+
+local function start(limits)
+  c = sim.cluster { quotas = { shop = ("return { namespace = 'shop', %s }"):format(limits) } }
+  for _, name in ipairs { 'blog', 'shop', 'wiki' } do c:namespace(name) end
+  c:wait(function() return #c:regions() == 3 and shop().used_bytes end, 60, 'shop is split off')
+end
+
+describe('a quota', function()
+  it('makes a namespace full, leaves the others writable, and frees it after deletes', function()
+    start "bytes = '100KiB'"
+    c:load { namespace = 'blog', keys = 30, bytes = 10000, seconds = 1 }
+    c:load { namespace = 'shop', keys = 200, bytes = 10, seconds = 1 }
+    c:run(20)
+    assert.is_false(shop().is_full)
+    c:load { namespace = 'shop', prefix = 'big', keys = 2, bytes = 60000, seconds = 1 }
+    c:wait(function() return shop().is_full end, 10, 'shop is full')
+    c:run(2)
+    assert.error_matches(function() c:put('a', '1', 'shop') end, 'DISK_FULL')
+    c:put('a', '1', 'wiki')
+    c:delete('big000001', 'shop')
+    c:wait(function() return not shop().is_full end, 30, 'shop has room')
+    c:run(2)
+    c:put('a', '1', 'shop')
+  end)
+
+  it('holds a rate while the leader moves', function()
+    start 'ops_per_s = 100'
+    local load = c:load { namespace = 'shop', rate = 300, seconds = math.huge, background = true }
+    local region = c:regions('', 'shop')[1]
+    for store = 1, 3 do
+      local before = load:result().done
+      c:admin('region.transfer_leader', { id = region.id, store = store })
+      local began = c:now()
+      c:run(15)
+      assert.near(100, (load:result().done - before) / (c:now() - began), 15)
+    end
+    assert.is_true(load:result().refused > 0 and shop().is_limited)
+  end)
+
+  it('whose function never ends keeps its limit, and placement goes on', function()
+    start 'ops_per_s = function(view) while view.cluster.stores > 3 do end return 100 end'
+    for _, zone in ipairs { 'a', 'b' } do c:add { zone = zone } end
+    c:wait(function() return c:quotas().error end, 60, 'the quota fails')
+    c:admin('store.drain', { id = 1 })
+    c:wait(function() return #c:regions_on(1) == 0 end, 120, 'store 1 is empty')
+    assert.matches('^quotas/shop.lua:1: .*does it loop', c:quotas().error)
+    assert.near(100, c:load { namespace = 'shop', rate = 300, seconds = 20 }.done / 20, 15)
+  end)
+
+  it('splits off a large family, and the guard `regions` allows that', function()
+    c = sim.cluster { stores = 1 }
+    for i = 1, 60 do c:namespace('t-' .. i) end
+    c:run(30)
+    c:script('quotas/t.lua', "return { namespace = 't-*', bytes = '1GiB' }")
+    c:wait(function() return #c:regions() == 62 end, 60, 'each member has a region')
+    c:run(60)
+    for _, guard in ipairs(c:admin 'policy.guards') do assert.matches('^watches', guard.status) end
+  end)
+
+  it('is reloaded; a mistake leaves the last limits, and without the file there are none', function()
+    start 'ops_per_s = 100'
+    c:script('quotas/shop.lua', "return { namespace = 'shop', ops_per_s = 200 }")
+    c:wait(function() return shop().ops_per_s == 200 end, 20, 'the new limit is in force')
+    c:script('quotas/shop.lua', "return { namespace = 'shop',\nrate = 300 }")
+    c:run(10)
+    assert.matches('quotas/shop.lua:2: a quota has no field "rate": did you mean "ops_per_s"', c:policy().last_error, 1, true)
+    assert.equal(200, shop().ops_per_s)
+    c:script('quotas/shop.lua', nil)
+    c:run(10)
+    assert.equal(0, c:load { namespace = 'shop', rate = 500, seconds = 1 }.refused)
+  end)
+end)
