@@ -16,7 +16,7 @@ local quota = {
     warn = { type = 'number', default = 0.8, min = 0.1, max = 1, doc = 'an alert is raised from this fraction of a limit on' },
     resume = { type = 'number', default = 0.95, min = 0.1, max = 1,
       doc = 'a full namespace takes writes again below this fraction of its bytes' },
-    floor = { type = 'number', default = 0.5, min = 0.001, max = 1,
+    floor = { type = 'number', default = 1, min = 0.001, max = 1,
       doc = 'each store gets at least this fraction of an even share of a rate' },
   },
 }
@@ -105,7 +105,7 @@ local function divide(decision, tenant, field, stores, params, last)
   if not rate then return end
   local demands = demands_of(tenant, field)
   local lost = last and last[field] and shares.lost(rate, demands, last[field].lost_seconds, (decision.at_ms - last.at_ms) / 1000) or 0
-  decision[field] = shares.divide(rate, demands, rate * (demands[1] and params.floor or 1) / stores, lost)
+  decision[field] = shares.divide(rate, demands, (demands[1] and params.floor or 1) / stores, lost)
 end
 
 --- Sets what a namespace uses, for people and alerts.

@@ -13,7 +13,7 @@ local function says(part, text) assert.truthy((text or ''):find(part, 1, true), 
 describe('a rate', function()
   it('is divided as the picture in shares.lua shows', function()
     local divided = shares.divide(1000, { { store = 1, served = 200, refused = 0 },
-      { store = 2, served = 300, refused = 900, is_limited = true } }, 167, 0)
+      { store = 2, served = 300, refused = 900, is_limited = true } }, 0.1, 0)
     assert.near(222, divided.of[1], 1)
     assert.near(778, divided.of[2], 1)
   end)
@@ -46,11 +46,19 @@ describe('a rate', function()
       c:load('shop', offered, { refusals = refusals })
       for _ = 1, 20 do
         local now = c:run(1).shop.served
-        assert.is_true(now <= 1700)
+        assert.is_true(now <= 2200)
         served = served + now / 20
       end
       assert.near(math.min(sum, 1000), served, 150)
     end
+  end)
+
+  it('is divided by a new PD leader before its first plan', function()
+    local c = shop 'ops_per_s = 1000'
+    c:elect()
+    c:load('shop', { 0, 3000 })
+    c:run(2)
+    assert.near(1000, c:run(2).shop.served, 100)
   end)
 
   it('leaves a modest store its requests beside a greedy one', function()
@@ -290,10 +298,10 @@ describe('the files of quotas/', function()
   end
 
   it('warn of a namespace that does not exist, but not of an empty family', function()
-    local c = tenants.new({ ['quotas/a.lua'] = "return { { namespace = 'reprots', bytes = 5 }, { namespace = 't-*', bytes = 5 } }" },
-      { 'reports' })
+    local c = tenants.new({ ['quotas/a.lua'] = "return { { namespace = 'blgo', bytes = 5 }, { namespace = 't-*', bytes = 5 } }" },
+      { 'blog' })
     c:run(5)
-    assert.same({ 'warning: quotas/a.lua:1: there is no namespace "reprots": did you mean "reports"?' }, c:alerts())
+    assert.same({ 'warning: quotas/a.lua:1: there is no namespace "blgo": did you mean "blog"?' }, c:alerts())
   end)
 
   it('give the stores only texts and numbers that they accept', function()

@@ -162,13 +162,14 @@ end
 
 ---@param view kv.View
 ---@param question kv.QuotaQuestion
----@param surveyed kv.Survey
 ---@return kv.Tenant[]  sorted by name, as pairs() is in the sandbox
-local function tenants_of(view, question, surveyed)
+local function tenants_of(view, question)
   local tenants, in_force, throttles = {}, by('id', question.in_force.namespaces), by('id', question.throttles)
   for name, namespace in pairs(view.namespaces) do
     local id = namespace.id
-    local known = surveyed.namespaces[id] or throttles[id] and { limits = {}, size = NO_SIZE }
+    local known = survey and survey.namespaces[id]
+    local saved = not survey and in_force[id] -- a new PD leader divides these rates until its first plan
+    known = known or (saved or throttles[id]) and { limits = saved or {}, size = NO_SIZE }
     if known then
       table.insert(tenants, { id = id, name = name, limits = known.limits, throttle = throttles[id] or {}, size = known.size,
         was_full = (in_force[id] or {}).is_full == true, is_blind = known.is_blind, usage = {} })
@@ -183,7 +184,7 @@ end
 
 ---@param view kv.View  between two plans it has no regions
 ---@param question kv.QuotaQuestion
----@return { table: kv.QuotaTable?, shares: table?, report: kv.QuotaReport? }  without a table, the one in force stays
+---@return { table: kv.QuotaTable, shares: table, report: kv.QuotaReport? }
 function quotas.run(view, question)
   local store_count, is_informed = count_stores(view)
   if survey and view.now - view.session_ms > survey.at_ms then survey, decisions = nil, {} end -- another store has led since
@@ -192,12 +193,12 @@ function quotas.run(view, question)
     survey = take_survey(view, question)
     view.trace.quota_boundaries = view.cluster_version >= QUOTAS_VERSION and boundaries_of(survey) or nil
   end
-  if not survey then return {} end
-  local params, tenants = values_of(quota.params), tenants_of(view, question, survey)
+  local params, tenants = values_of(quota.params), tenants_of(view, question)
   decisions = quota.decide({ now = view.now, store_count = store_count, namespaces = tenants }, params, decisions)
+  local shares = output.shares(tenants, decisions, is_surveyed)
+  if not survey then return { table = question.in_force, shares = shares } end
   view.trace.quotas = output.report(survey, tenants, decisions, question.connections, params) -- for the guards
-  return { table = output.table(survey, tenants, decisions), shares = output.shares(tenants, decisions, is_surveyed),
-    report = view.trace.quotas }
+  return { table = output.table(survey, tenants, decisions), shares = shares, report = view.trace.quotas }
 end
 
 return quotas

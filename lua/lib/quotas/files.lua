@@ -11,7 +11,8 @@ local fields = require 'lib.quotas.fields'
 
 local files = {}
 
-local QUOTAS_MAX, FAMILIES_MAX = 2000, 100
+local QUOTAS_MAX = 2000
+local FAMILIES_MAX = 100
 local OTHER_NAMES = { -- of the fields, in other systems
   namespaces = 'namespace', scope = 'namespace', tenant = 'namespace', pattern = 'namespace', size = 'bytes', storage = 'bytes',
   rate = 'ops_per_s', ops = 'ops_per_s', qps = 'ops_per_s', rps = 'ops_per_s', requests_per_s = 'ops_per_s',
@@ -29,9 +30,10 @@ local OTHER_NAMES = { -- of the fields, in other systems
 --- Returns the key of `known` that is probably meant.
 ---@param name string
 ---@param known table<string, any>
+---@param edits_max number
 ---@return string?
-function files.nearest(name, known)
-  local best, least = nil, math.min(3, #name / 2)
+function files.nearest(name, known, edits_max)
+  local best, least = nil, math.floor(edits_max) + 1
   for each in pairs(known) do
     local edits = math.abs(#name - #each) < least and distance(name, each) or math.huge
     if edits < least then best, least = each, edits end
@@ -43,7 +45,7 @@ end
 ---@return string?  the field that it is, or is probably meant to be
 local function meant_field(key)
   local name = tostring(key):sub(1, 40):lower():gsub('^max_', '')
-  return OTHER_NAMES[name] or files.nearest(name, fields.quota)
+  return OTHER_NAMES[name] or files.nearest(name, fields.quota, math.min(2, (#name - 1) / 2))
 end
 
 -- ---- Quota or plain module ----------------------------------------------------------------------------------------

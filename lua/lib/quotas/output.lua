@@ -131,7 +131,7 @@ function output.warnings(quotas, namespaces, survey)
   local texts = {}
   for name, named in pairs(quotas.namespace) do
     if not namespaces[name] and #texts < WARNINGS_MAX then
-      local meant = files.nearest(name, namespaces)
+      local meant = files.nearest(name, namespaces, math.min(2, #name / 2))
       table.insert(texts, ('%s: there is no namespace %s%s'):format(named[1].where 'namespace', fields.show(name),
         meant and (': did you mean "%s"?'):format(meant) or ', so the quota waits for it'))
     end

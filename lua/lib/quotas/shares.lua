@@ -5,7 +5,7 @@
 --   store      1     2     3
 --   served   200   300     0
 --   refused    0   900     0
---   share    222   778   167     1 keeps what it uses, 2 gets the rest, and 3 gets the floor
+--   share    222   778   100     1 keeps what it uses, 2 gets the rest, and 3 gets the floor, here a tenth
 --
 -- 1. Stores get what they demand. If that exceeds the rate, the largest demands are cut to one level.
 -- 2. What is left goes mostly to the stores that are at their limit, because their demand may be any larger.
@@ -59,11 +59,12 @@ end
 
 ---@param rate number
 ---@param demands kv.Demand[]  of the stores that have requests, or lead a region of the namespace
----@param floor number
+---@param floor_part number  of the rate
 ---@param lost_seconds number  of shares.lost()
 ---@return kv.Shares
-function shares.divide(rate, demands, floor, lost_seconds)
+function shares.divide(rate, demands, floor_part, lost_seconds)
   local total = rate * (1 + math.max(-MAKE_UP_MAX, math.min(MAKE_UP_MAX, lost_seconds / MAKE_UP_SECONDS)))
+  local floor = floor_part * total
   local function parts_of(demand) return demand.is_limited and LIMITED_PARTS * #demands or 1 end
   local wanted, parts, of = {}, 0, {}
   for i, demand in ipairs(demands) do wanted[i], parts = wanted_by(demand, floor), parts + parts_of(demand) end
