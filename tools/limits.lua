@@ -24,6 +24,7 @@ local SOURCES = {
   'runtime/storage/apply/command.h', 'runtime/storage/layout.h', 'runtime/storage/apply/namespaces.h', 'runtime/txn/draft.h',
   'runtime/txn/row.h', 'runtime/txn/step.h', 'runtime/txn/limits.h', 'runtime/storage/apply/results.h',
   'runtime/storage/apply/sessions.h', 'runtime/storage/apply/sessions.c', 'client/client_int.h', 'runtime/base/tally.h',
+  'runtime/pd/records/quotas.c', 'lua/lib/quotas/files.lua',
 }
 
 local TEXT = [[
@@ -195,6 +196,8 @@ Before version 6, a reply is limited to {size SCRIPT_APP_REDIS_VALUES_MAX}.
 | key ranges in the day of load | {count DAY_BANDS} |
 | regions in a cluster, for the day of load to record their placement | {count DAY_LAYOUT_REGIONS} |
 | the table of [hard rules](policies.md) | {size PD_RULES_BYTES_MAX} |
+| [quotas](quotas.md) in a folder | {count QUOTAS_MAX}, of which {count lua/lib/quotas/files.lua:FAMILIES_MAX} may have a pattern |
+| the table of all limits that quotas set | {size runtime/pd/records/quotas.c:TABLE_BYTES_MAX} |
 | Lua instructions of one run of a policy | {option policy.instructions} |
 | memory of a policy | {option policy.memory_bytes} |
 
