@@ -67,7 +67,7 @@ end
 ---@param candidate kv.Candidate
 ---@return kv.WhatIf
 local function what_if_of(candidate)
-  local what_if = { lose = {}, drain = {}, add = {}, effort = candidate.effort }
+  local what_if = { lose = {}, drain = {}, add = {} }
   for _, option in ipairs { 'lose', 'drain' } do
     for _, text in ipairs(candidate[option] or {}) do
       for part in (text .. ','):gmatch(text:find '=' and '(.*),' or '(.-),') do find_stores(option, part, what_if[option]) end
@@ -77,7 +77,7 @@ local function what_if_of(candidate)
     what_if.add[i] = labels_of('add', text)
     what_if.add[i].host = what_if.add[i].host or ('new' .. i)
   end
-  return what_if
+  return { lose = what_if.lose, drain = what_if.drain, add = what_if.add, effort = candidate.effort }
 end
 
 ---@param options table  of the replay
@@ -248,11 +248,13 @@ local function replay_of(given)
   return cli.duration('replay', --[[ least ]] 60000, --[[ most ]] 24 * HOUR_MS)
 end
 
----@param text string
+---@param given table
 ---@return number
-local function effort_of(text)
-  local effort = tonumber(text) or 0
-  if not (effort > 0 and effort <= EFFORT_MAX) then cli.usage('--effort: "%s" is not a factor above 0 and up to %d', text, EFFORT_MAX) end
+local function effort_of(given)
+  local effort = tonumber(given.effort or 1) or 0
+  if not (effort > 0 and effort <= EFFORT_MAX) then
+    cli.usage('--effort: "%s" is not a factor above 0 and up to %d', given.effort, EFFORT_MAX)
+  end
   return effort
 end
 
@@ -268,7 +270,7 @@ function preview.command(given, dir)
     given.params[script] = given.params[script] or {}
     given.params[script][name] = parse_value(name, value)
   end
-  given.replay, given.effort = replay_of(given), given.effort and effort_of(given.effort)
+  given.replay, given.effort = replay_of(given), effort_of(given)
   local report = preview.run(given)
   local code = preview.show(report)
   if given.strict_guards and (report.harms[1] or report.unfinished) then return cli.NO end

@@ -93,6 +93,7 @@ preview 0 --effort 0.05 -o json
 says '"at_rest": false'
 says '"problems": []'
 says '"unfinished": "the preview has not finished'
+preview 1 --effort 0.05 --strict-guards
 preview 2 --effort 0
 errs 'is not a factor'
 
