@@ -176,6 +176,7 @@ describe('the help for fields', function()
       end
       assert.same({}, rows)
     end
+    assert.same({ 'quota.weight', 'guard.harm' }, { (run 'help weight').field, (run 'help harm').field })
     assert.equal('a whole number from 1 to 9', (run 'help voters').value)
     assert.error_matches(function() run 'help may_hld' end, 'did you mean help may_hold')
   end)

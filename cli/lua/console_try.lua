@@ -10,6 +10,9 @@ local source = require 'lib.console.source'
 ---@return any  the value of the statement
 local function evaluate(format, ...) return cli.json(cli.primitive('evaluate', { text = format:format(...) })) end
 
+local function call(verb, arguments) return evaluate('_console.call(%q, %s)', verb, source.literal(arguments)) end
+local function ask(verb, arguments) return cli.quietly(call, verb, arguments) end
+
 --- Returns the own files of the policy that the PD leader runs.
 ---@return { name: string, text: string }[]
 local function files_in_force()
@@ -25,8 +28,7 @@ end
 ---@return integer exit_code
 return function()
   -- The console's socket serves no verbs, so they run in the session, with its permissions.
-  function cli.call(verb, arguments) return evaluate('_console.call(%q, %s)', verb, source.literal(arguments)) end
-  function cli.ask(verb, arguments) return cli.quietly(cli.call, verb, arguments) end
+  cli.call, cli.ask = call, ask
   cli.catch_interrupts(--[[ and_sigterm ]] false)
 
   local tried = evaluate '_console.tried_file()'

@@ -20,9 +20,9 @@ local NONE = -1
 ---@param map table?
 ---@return table[]?
 local function entries_of(map)
-  local entries = map and {}
+  local entries = {}
   for key, value in pairs(map or {}) do table.insert(entries, { key, value }) end
-  return entries
+  return map and entries
 end
 
 ---@param members table<string, integer|function>

@@ -51,6 +51,9 @@ errs "local zone = 'z$other'"
 [[ $err != *warning* ]] || failed "try reports $err"
 run 0 console --eval "try { scope = { prefix = 'eu/' }, voters = 3 }" -o json
 says '"at_rest": true'
+printf '%s\n' 'function allowed(s) return s.id ~= banned end' 'r = { may_hold = allowed }' 'banned = 9' 'try(r)' 'banned = 3' 'try(r)' >"$tmp/in"
+console <"$tmp/in" >"$tmp/tries" 2>&1 && failed 'a rule that cannot be met exits with 0'
+[[ $(<"$tmp/tries") == *'banned = 9'*'would move'*'banned = 3'*problem:* ]] || failed "two tries print $(<"$tmp/tries")"
 run 1 console --eval 'try { voters = 5 }'
 says 'problem:'
 run 1 console --eval 'try { votres = 3 }'

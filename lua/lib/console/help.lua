@@ -31,7 +31,7 @@ local topics = {
   { 'view:regions{hot=, ...}, view:region(id)', 'regions, as policies see them' },
   { 'view:counts{start_key=, end_key=}', 'regions and leaders of each store' },
   { 'try{scope=, may_hold=, ...}', 'what a rule would do; changes nothing' },
-  { 'help rule, help quota', 'their fields; also help may_hold' },
+  { 'help rule, help quota, help guard', 'their fields; also help may_hold' },
   { "metrics([prefix])", 'the metrics' },
   { 'policies()', 'the scripts that run, by digest' },
   { 'decisions([limit])', 'what was moved lately, and why' },
@@ -42,13 +42,16 @@ local topics = {
   { 'help [topic]', 'topic: admin, store, store.set, ...' },
 }
 
-local KINDS = { 'rule', 'scope', 'split', 'quota' } -- a field of several kinds is explained for the first
+local KINDS = { 'rule', 'scope', 'split', 'quota', 'guard' } -- a field of several kinds is explained for the first
 
 --- Returns the fields of each kind of table. The checks of a policy's files use the same definitions.
 ---@return table<string, table<string, kv.Field>>
 function help.kinds()
   local of_rules = require 'lib.rules.fields'
-  return { rule = of_rules.rule, scope = of_rules.scope, split = of_rules.split, quota = require('lib.quotas.fields').quota }
+  return {
+    rule = of_rules.rule, scope = of_rules.scope, split = of_rules.split, quota = require('lib.quotas.fields').quota,
+    guard = require('lib.guards.files').fields, -- nil in a user's earlier copy
+  }
 end
 
 ---Returns how a verb is called, such as admin.store.remove(id [, force]).
@@ -76,7 +79,7 @@ local function describe_fields(topic)
   if rows[1] then return rows end
   for _, kind in ipairs(KINDS) do
     local name = topic:gsub('^' .. kind .. '%.', '')
-    local field = kinds[kind][name]
+    local field = (kinds[kind] or {})[name]
     if field then
       local value = field.what .. (field.as_table and ', or ' .. field.as_table or '')
       return { field = kind .. '.' .. name, meaning = field.doc, value = value }

@@ -31,7 +31,7 @@ local function token_end(text, at)
 end
 
 ---@param text string
----@return { text: string, first: integer, last: integer }[]  without comments
+---@return { text: string, first: integer, last: integer, before: string?, after: string? }[]  without comments
 local function tokens_of(text)
   local tokens, at = {}, text:find '%S'
   while at do

@@ -17,9 +17,9 @@ local NONE = -1 -- in a row
 ---@param entries table[]?
 ---@return table?
 local function map_of(entries)
-  local map = entries and {}
-  for _, entry in ipairs(entries or {}) do rawset(map, entry[1], entry[2]) end
-  return map
+  local map = {}
+  for _, entry in ipairs(entries or {}) do map[entry[1]] = entry[2] end
+  return entries and map
 end
 
 ---@param kind string
