@@ -41,17 +41,17 @@ local NO_SIZE = { bytes = 0, most = math.huge, leaders = {}, boundaries = {} }
 ---@field is_blind? boolean
 ---@field shared_ms? number  since when it shares a region with other namespaces
 
----@class kv.Survey
+---@class kv.QuotaSurvey
 ---@field at_ms number
 ---@field namespaces table<integer, kv.Surveyed>  by id
 ---@field sources table<string, kv.Sources|false>  by the name of each namespace; false: it has no quota
----@field users { user: string, file: string, connections: number? }[]
+---@field users { user: string, file: string, connections: number?, used_connections: integer? }[]
 ---@field errors string[]
 ---@field warnings string[]
 
 local loaded, protect = files.load({}, pcall), pcall ---@type kv.Quotas, kv.Protect
 local resting, decisions = {}, {}
-local survey ---@type kv.Survey?
+local survey ---@type kv.QuotaSurvey?
 
 -- ---- Loading ------------------------------------------------------------------------------------------------------
 
@@ -110,7 +110,7 @@ end
 
 ---@param view kv.View
 ---@param question kv.QuotaQuestion
----@return kv.Survey
+---@return kv.QuotaSurvey
 local function take_survey(view, question)
   local calls = { context = limits.context(view, view.now), protect = protect, resting = resting, errors = {} }
   local new = { at_ms = view.now, namespaces = {}, sources = {}, users = {}, errors = calls.errors }
@@ -132,7 +132,7 @@ local function take_survey(view, question)
 end
 
 --- Returns the keys at which passes/splits.lua is to split regions, with the names of the quotas that want that.
----@param surveyed kv.Survey
+---@param surveyed kv.QuotaSurvey
 ---@return table<string, string>
 local function boundaries_of(surveyed)
   local boundaries = {}

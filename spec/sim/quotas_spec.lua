@@ -33,11 +33,10 @@ describe('a quota', function()
   it('holds a rate while the leader moves', function()
     start 'ops_per_s = 100'
     local load = c:load { namespace = 'shop', rate = 300, seconds = math.huge, background = true }
-    local region = c:regions('', 'shop')[1]
-    for store = 1, 3 do
-      local before = load:result().done
-      c:admin('region.transfer_leader', { id = region.id, store = store })
-      local began = c:now()
+    c:run(5)
+    for _ = 1, 3 do
+      local region, before, began = c:regions('', 'shop')[1], load:result().done, c:now()
+      c:admin('region.transfer_leader', { id = region.id, store = region.leader % 3 + 1 })
       c:run(15)
       assert.near(100, (load:result().done - before) / (c:now() - began), 15)
     end

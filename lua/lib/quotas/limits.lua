@@ -59,7 +59,7 @@ end
 local function call(quota, field, context, subject)
   local result, kind = quota.limits[field](context, subject), fields.quota[field]
   if not result then return math.huge end
-  if type(result) == 'number' and (result < kind.min or result > kind.max) then return result < kind.min and kind.min or kind.max end
+  if type(result) == 'number' and result == result then result = math.max(kind.min, math.min(kind.max, result)) end -- not NaN
   return fields.number(field, result)
     or error(('%s: %s must return nil or %s, not %s'):format(quota.where(field), field, kind.what, fields.show(result)), 0)
 end

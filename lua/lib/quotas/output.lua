@@ -25,7 +25,7 @@ end
 -- ---- For the stores -----------------------------------------------------------------------------------------------
 
 --- Returns the table that the stores save. It has only the limits of the files: stores apply and end a throttle themselves.
----@param survey kv.Survey
+---@param survey kv.QuotaSurvey
 ---@param tenants kv.Tenant[]
 ---@param decisions table<integer, kv.QuotaDecision>
 ---@return kv.QuotaTable
@@ -96,7 +96,7 @@ end
 ---@return number
 local function rounded(x, step) return math.floor(x / step + 0.5) / (1 / step) end
 
----@param survey kv.Survey
+---@param survey kv.QuotaSurvey
 ---@param tenants kv.Tenant[]
 ---@param decisions table<integer, kv.QuotaDecision>
 ---@param connections table<string, integer>
@@ -125,7 +125,7 @@ end
 --- Returns what keeps quotas from having their effect.
 ---@param quotas kv.Quotas
 ---@param namespaces table<string, kv.Namespace>
----@param survey kv.Survey
+---@param survey kv.QuotaSurvey
 ---@return string[]
 function output.warnings(quotas, namespaces, survey)
   local texts = {}
