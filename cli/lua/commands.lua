@@ -16,7 +16,7 @@ local commands = { global_options = built_in.global_options, version = built_in.
 
 -- The first words of commands, in the order of the help. Others follow them.
 local ORDER = 'init join start kv txn call app lease lock elect watch redis backup restore assert tso status top metrics config log store '
-  .. 'cluster region catalog policy plan fault admin recover namespace console cert token user audit demo sim help'
+  .. 'cluster region catalog policy plan fault admin recover namespace quota console cert token user audit demo sim help'
 local VERBS_FIRST = { config = true, cluster = true, policy = true } -- in other groups they follow the commands in C
 
 -- The commands in C that are newer than some users' verbs: see repository_gives_way().

@@ -16,7 +16,7 @@ local verb_files = {}
 -- The shipped verbs that are newer than some users' folders. A user's verb may have the name of one: then that one is left out.
 local GIVING_WAY = {
   'lib.verbs.top', 'lib.verbs.app_tables', 'lib.verbs.periodic', 'lib.verbs.app_status', 'lib.verbs.apps', 'lib.verbs.app_timers',
-  'lib.verbs.backup', 'lib.verbs.standby', 'lib.verbs.switchover',
+  'lib.verbs.backup', 'lib.verbs.standby', 'lib.verbs.switchover', 'lib.verbs.quotas',
 }
 
 -- The fields of a verb and of an argument, with their Lua types.

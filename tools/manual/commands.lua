@@ -5,7 +5,7 @@ local GROUPS = {
   { 'node', 'Running and inspecting a node', 'init join start status top metrics config log console admin' },
   { 'kv', 'Keys, watches and imports', 'kv watch redis' },
   { 'txn', 'Transactions, leases, locks and timestamps', 'txn lease lock elect tso' },
-  { 'namespace', 'Namespaces', 'namespace' },
+  { 'namespace', 'Namespaces', 'namespace quota' },
   { 'app', 'Apps and stored procedures', 'app call' },
   { 'assert', 'Signed assertions', 'assert' },
   { 'cluster', 'Stores and cluster membership', 'store cluster token' },
