@@ -123,6 +123,40 @@ groups:
         annotations:
           summary: "{{ $value }} placement rules cannot hold."
           help: "`flotilla policy rules` shows which rules cannot hold, and why. Start or add stores that satisfy them, or change the rules."
+      - alert: FlotillaNamespaceFull
+        expr: max by (namespace) (flotilla_quota_full) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Namespace {{ $labels.namespace }} is at its limit of bytes: its writes are refused."
+          help: "Delete keys, or raise the limit in the file that `flotilla quota list` names."
+      - alert: FlotillaNamespaceFills
+        expr: flotilla_quota_used_bytes / flotilla_quota_limit_bytes > 0.8 unless flotilla_quota_full > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Namespace {{ $labels.namespace }} has {{ $value | humanizePercentage }} of the bytes that its quota allows."
+          help: "At the limit it refuses writes. Delete keys, or raise the limit in the file that `flotilla quota list` names."
+      - alert: FlotillaNamespaceNearRate
+        expr: (flotilla_quota_used_ops_per_second / flotilla_quota_limit_ops_per_second > 0.8 or flotilla_quota_used_cores / flotilla_quota_limit_cores > 0.8) unless flotilla_quota_throttled > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Namespace {{ $labels.namespace }} uses {{ $value | humanizePercentage }} of the rate that its quota allows."
+          help: "At the limit its requests wait or are refused. Lower its load, or raise the limit in the file that `flotilla quota list` names."
+      - alert: FlotillaUserNearConnections
+        expr: flotilla_user_connections / flotilla_user_connections_limit > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "User {{ $labels.user }} has {{ $value | humanizePercentage }} of its connections to {{ $labels.instance }}."
+          help: "At the limit further ones are refused. Close some, or raise the limit in the file that `flotilla quota list` names."
+      - alert: FlotillaQuotaFails
+        expr: max(flotilla_quota_failing) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A quota fails, so its last limits stay in force."
+          help: "`flotilla quota list` shows the error. Correct the file and push it, or undo the change with `flotilla policy rollback`."
       - alert: FlotillaWritesStopped
         expr: max(flotilla_writes_stopped) > 0
         for: 15m

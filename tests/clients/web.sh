@@ -134,6 +134,8 @@ run 0 "$f" backup retire somewhere
 run 0 "$f" namespace drop shop --yes
 # Nodes export this metric only while a client's certificate is about to expire. So its name is taken from the source.
 grep -o 'flotilla_client_certificate_expiry_timestamp_seconds' runtime/node/monitoring/metrics.c | sed 's/$/ 0/' >>"$tmp/metrics"
+# These exist only with quotas; tests/cluster/quotas.sh checks them.
+grep -oE 'flotilla_(quota_|user_connections)[a-z_]*' runtime/node/monitoring/tenants.c | sed 's/$/ 0/' >>"$tmp/metrics"
 names=$(grep -ohE '\b(flotilla|raft|assertions)_[a-z_]+' config/monitoring/* | sort -u)
 for name in $names; do
     checks=$((checks + 1))
@@ -310,6 +312,14 @@ run 0 browser_js "const real = fetch; window.fetch = async (path, options) => {
 }; import('/top.js').then((top) => top.showTenants())"
 until_says 'anna\t12\t34\t56' text_of '#top-users tbody'
 until_says anna browser_js 'return document.querySelector("#slow tbody td:last-child").textContent'
+
+case_of 'use beside limit in a browser'
+run 0 browser_js 'return document.querySelector("#quotas-section").hidden'
+is true
+run 0 "$f" namespace limit shop --ops-per-s 5000 --reason "$markup"
+until_says ' of 5,000' text_of '#quota-namespaces tbody'
+run 0 browser_js "return document.querySelector('#quota-namespaces').innerText.includes(\"$markup\") + ' ' + document.images.length"
+is '"true 0"'
 
 case_of 'light and dark'
 for scheme in light dark; do

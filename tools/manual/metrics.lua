@@ -6,6 +6,7 @@ local SECTIONS = {
   { 'Node, memory and clock', 'build uptime ready called loop memory clock log_lines' },
   { 'Requests and connections', 'request connections protocol http network refused undetermined expired' },
   { 'The 100 busiest namespaces and users', 'namespace user_requests user_run user_connections' },
+  { 'Quotas, on the PD leader', 'quota' },
   { 'Regions and Raft replication', 'region leaders elections raft entry apply write' },
   { 'Corruption and consistency checks', 'replicas regions_compared oldest snapshots stray disk_recent' },
   { 'Write-ahead log, RocksDB and disk', 'log engine background disk' },

@@ -8,10 +8,9 @@
 #include "proto/adminpb.h"
 
 /* Any link can make a browser send a GET. So no arguments of these verbs may change anything. */
-static const char *const verbs[] = { "app.status",     "policy.decisions",
-                                     "policy.history", "policy.list",
-                                     "policy.rules",   "region.why",
-                                     "store.latency",  "top" };
+static const char *const verbs[] = { "app.status",  "policy.decisions", "policy.history",
+                                     "policy.list", "policy.rules",     "quota.list",
+                                     "region.why",  "store.latency",    "top" };
 
 const char *http_verbs_find(const char *path)
 {

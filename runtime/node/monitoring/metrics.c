@@ -16,6 +16,7 @@
 #include "cluster/write_stop.h"
 #include "pd/last_backup.h"
 #include "pd/pause.h"
+#include "pd/shares.h"
 #include "pd/tso.h"
 #include "script/periodic.h"
 #include "status.h"
@@ -380,6 +381,10 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_standby_not_promotable", "1 while this standby cannot be promoted",
           pd_archive_get(n->pd)->not_promotable[0] != '\0');
     add_repositories(n->pd, s);
+    bool is_failing;
+    node_tenants_quota_metrics(pd_shares_report(n->pd, &is_failing), s);
+    gauge(s, "flotilla_quota_failing", "1 while a quota fails, and its last limits stay",
+          is_failing);
     uint64_t pause_ms = pd_pause_left_ms(n->pd);
     gauge(s, "flotilla_pd_pause_seconds", "time left of a pause of the policies",
           (double)pause_ms / 1000);

@@ -1,12 +1,13 @@
 #include "tenants.h"
 
+#include "cluster/quotas.h"
 #include "parts.h"
 #include "redis/redis.h"
 #include "txn/agenda.h"
 #include "txn/txn_int.h"
 #include "watch/watch.h"
 
-enum { WATCHES = TALLY_COUNTS, LEASES, CONNECTIONS, AMOUNTS };
+enum { WATCHES = TALLY_COUNTS, LEASES, CONNECTIONS, CONNECTIONS_MAX, AMOUNTS };
 
 /* clang-format off */
 static const struct metric metrics[][AMOUNTS] = { [TENANT_NAMESPACE] = {
@@ -31,6 +32,7 @@ static const struct metric metrics[][AMOUNTS] = { [TENANT_NAMESPACE] = {
     [TALLY_WORKER_NS] = { "flotilla_user_run_seconds_total",
         "time of calls and Redis commands on workers", METRIC_COUNTER },
     [CONNECTIONS] = { "flotilla_user_connections", "native, Redis and HTTP connections", METRIC_GAUGE },
+    [CONNECTIONS_MAX] = { "flotilla_user_connections_limit", "connections that its quota allows", METRIC_GAUGE },
 } };
 /* clang-format on */
 static const char *const labels[] = { [TENANT_NAMESPACE] = "namespace", [TENANT_USER] = "user" };
@@ -45,7 +47,7 @@ static void add_row(struct value *list, enum tenant_kind kind, struct bytes name
         memcpy(amounts, counted->totals, sizeof counted->totals);
     for (unsigned i = 0; i < AMOUNTS; i++) {
         bool is_time = i == TALLY_WORKER_NS || i == TALLY_READER_NS || i == TALLY_QUEUED_NS;
-        if (metrics[kind][i].name != NULL)
+        if (metrics[kind][i].name != NULL && amounts[i] != UINT64_MAX /* no limit */)
             value_set_number(row, metrics[kind][i].name, (double)amounts[i] / (is_time ? 1e9 : 1));
     }
 }
@@ -79,7 +81,10 @@ void node_tenants_describe(struct node *n, enum tenant_kind kind, struct value *
         const struct tally_row *counted = map_get_u64(&n->calls.by_user.rows, pool_owner(name));
         uint64_t held = n->hooks->connections_of(n, name);
         if (counted != NULL || held > 0)
-            add_row(ret, kind, name, counted, (uint64_t[AMOUNTS]){ [CONNECTIONS] = held });
+            add_row(ret, kind, name, counted,
+                    (uint64_t[AMOUNTS]){ [CONNECTIONS] = held,
+                                         [CONNECTIONS_MAX] =
+                                             node_quotas_connections(n, name, /* e */ NULL) });
     }
 }
 
@@ -91,10 +96,44 @@ void node_tenants_metrics(struct node *n, enum tenant_kind kind, const struct me
     for (const struct metric *m = metrics[kind]; m < metrics[kind] + AMOUNTS; m++)
         for (size_t i = 0; m->name != NULL && i < rows.count; i++) {
             const struct value *row = &rows.items[i];
+            if (value_get(row, m->name) == NULL)
+                continue;
             buf_clear(&label);
             metrics_add_label(&label, labels[kind], value_get_bytes(row, labels[kind], BYTES("")));
             s->sample(s->user, m, (const char *)label.data, value_get_number(row, m->name, 0));
         }
     buf_free(&label);
     value_put_nil(&rows);
+}
+
+void node_tenants_quota_metrics(const struct value *report, const struct metrics_sink *s)
+{
+    /* clang-format off */
+    static const struct { const char *field, *limit; struct metric metric; } columns[] = {
+        { "bytes", "bytes", { "flotilla_quota_limit_bytes", "size of one replica at which writes are refused", METRIC_GAUGE } },
+        { "used_bytes", "bytes", { "flotilla_quota_used_bytes", "size of one replica", METRIC_GAUGE } },
+        { "is_full", "bytes", { "flotilla_quota_full", "1 while writes are refused for the size", METRIC_GAUGE } },
+        { "ops_per_s", "ops_per_s", { "flotilla_quota_limit_ops_per_second", "rate allowed in the whole cluster", METRIC_GAUGE } },
+        { "used_ops_per_s", "ops_per_s", { "flotilla_quota_used_ops_per_second", "rate served in the whole cluster", METRIC_GAUGE } },
+        { "cores", "cores", { "flotilla_quota_limit_cores", "CPU time allowed per second", METRIC_GAUGE } },
+        { "used_cores", "cores", { "flotilla_quota_used_cores", "CPU time of calls, timers and Redis commands", METRIC_GAUGE } },
+        { "weight", "weight", { "flotilla_quota_weight", "share of a saturated store; others have 1", METRIC_GAUGE } },
+        { "refused_per_s", "namespace", { "flotilla_quota_refused_per_second", "attempts refused or delayed for a rate", METRIC_GAUGE } },
+        { "is_throttled", "namespace", { "flotilla_quota_throttled", "1 while `namespace limit` throttles it", METRIC_GAUGE } },
+    };
+    /* clang-format on */
+    const struct value *rows = pd_quotas_rows(report, "namespaces");
+    struct buf label = { 0 };
+    for (size_t c = 0; c < sizeof columns / sizeof *columns; c++)
+        for (size_t i = 0; i < rows->count; i++) {
+            const struct value *row = &rows->items[i];
+            const char *field = columns[c].field;
+            if (value_get(row, field) == NULL || value_get(row, columns[c].limit) == NULL)
+                continue;
+            buf_clear(&label);
+            metrics_add_label(&label, "namespace", value_get_bytes(row, "namespace", BYTES("")));
+            s->sample(s->user, &columns[c].metric, (const char *)label.data,
+                      value_get_number(row, field, value_get_bool(row, field, false)));
+        }
+    buf_free(&label);
 }

@@ -1,13 +1,14 @@
 /* Asks lua/lib/quotas.lua for the table of quotas (quotas.h), and for each node's share of the rates.
  *
  * It runs with each plan. Load moves faster than that, so while a rate is in force heartbeats start it each second. */
-#include "pd_int.h"
+#include "pd/shares.h"
 
 #include <stdio.h>
 
 #include "base/must.h"
 #include "base/pb.h"
 #include "codec.h"
+#include "pd_int.h"
 #include "pd/user_record.h"
 
 #define INTERVAL_NS (900 * MS)   /* a little less than that of heartbeats */
@@ -130,6 +131,13 @@ void pd_shares_exchange(struct pd *pd, uint64_t store, struct bytes heartbeat, s
     view.quota_question = pd_shares_question(pd);
     view.is_for_quotas = s->is_running = true;
     pd->policy.plan(pd->policy.self, &view, run_ended, pd);
+}
+
+const struct value *pd_shares_report(const struct pd *pd, bool *is_failing)
+{
+    const struct value *report = value_get(&pd->shares.answer, "report");
+    *is_failing = pd->shares.error[0] != '\0' || value_get(report, "error") != NULL;
+    return report;
 }
 
 void pd_shares_describe(const struct pd *pd, struct value *rules)

@@ -7,6 +7,7 @@ import { showLatency, showThroughput } from './history.js'
 import { showNamespaces, showZones } from './placement.js'
 import { showPolicy, showRules } from './policy.js'
 import { showProcedures } from './procedures.js'
+import { showQuotas } from './quotas.js'
 import { showTenants, showTop } from './top.js'
 import { age, bytes, clock, count, duration, rate } from './units.js'
 import { showWhy, whyLink } from './why.js'
@@ -253,6 +254,7 @@ repeat(showRegions, 2 * REFRESH_MS)
 repeat(showDecisions, 2 * REFRESH_MS)
 repeat(showPolicy, 2 * REFRESH_MS)
 repeat(showRules, 2 * REFRESH_MS)
+repeat(showQuotas, 2 * REFRESH_MS)
 repeat(showProcedures, 2 * REFRESH_MS)
 repeat(showTop, 2 * REFRESH_MS)
 repeat(showTenants, 5 * REFRESH_MS) // it occupies a thread for verbs while it counts

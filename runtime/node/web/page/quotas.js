@@ -1,0 +1,52 @@
+// The limits of namespaces and users, beside what they use. The section is hidden while nobody is limited.
+import { verb } from './api.js'
+import { $, fillTable, number, setText } from './dom.js'
+import { bytes, count, date, rate } from './units.js'
+
+const ROWS_MAX = 100
+const classOfState = { ok: 'good', full: 'bad' } // any other state is a warning
+
+// The bar shows how much of the limit is used.
+function useOf(row, field, format) {
+  const used = row['used_' + field], limit = row[field]
+  const text = used === undefined ? '?' : format(used)
+  if (limit === undefined) return number(used === undefined ? '' : text)
+  return number(`${text} of ${format(limit)}`, Math.min(1, (used ?? 0) / limit) || 0)
+}
+
+const stateOf = (row) => ({ text: row.state, className: classOfState[row.state] ?? 'weak' })
+
+function sourceOf({ file, throttle }) {
+  const throttled = throttle && `${throttle.by} until ${date(throttle.until_ms)} UTC` + (throttle.reason ? `: ${throttle.reason}` : '')
+  return { text: [file, throttled].filter(Boolean).join('; '), className: 'prose wide' }
+}
+
+// Shows first the rows whose state is not ok.
+function showTable(table, rows, cellsOf) {
+  table.hidden = rows.length === 0
+  fillTable(table, rows.sort((a, b) => (a.state === 'ok') - (b.state === 'ok')).slice(0, ROWS_MAX), cellsOf)
+}
+
+// After an error the tables are emptied: an old "ok" would mislead.
+export async function showQuotas() {
+  let namespaces = [], users = [], note
+  try {
+    ({ namespaces, users } = await verb('quota.list'))
+    $('quotas-section').hidden = namespaces.length + users.length === 0
+    note = Math.max(namespaces.length, users.length) > ROWS_MAX ? `Only ${ROWS_MAX} rows are shown: flotilla quota list has all.` : ''
+  } catch (error) {
+    note = `The quotas are not known: ${error.message}`
+  }
+  setText($('quotas-notes'), note)
+  showTable($('quota-namespaces'), namespaces, (row) => [
+    { text: row.namespace },
+    useOf(row, 'bytes', bytes),
+    useOf(row, 'ops_per_s', rate),
+    { ...useOf(row, 'cores', String), className: 'number wide' },
+    { text: String(row.weight), className: 'number wide' },
+    number(rate(row.refused_per_s)),
+    stateOf(row),
+    sourceOf(row),
+  ])
+  showTable($('quota-users'), users, (row) => [{ text: row.user }, useOf(row, 'connections', count), stateOf(row), sourceOf(row)])
+}
