@@ -23,6 +23,7 @@ measure REPS=1 SECONDS_EACH=5 VERSIONS=now bench/scale.sh
 measure REPS=1 bench/background.sh
 measure bench/overload.sh
 measure bench/neighbours.sh
+measure bench/quotas.sh
 measure MB=2000 SIDES=now bench/large.sh
 measure SECONDS_EACH=100 bench/hot-spots.sh hot-regions
 measure bench/run.sh regions

@@ -199,6 +199,8 @@ for part in "${parts[@]}"; do
         bench/overload.sh || die "bench/overload.sh failed"
         printf '\n== a light application beside careless ones\n'
         bench/neighbours.sh || die "bench/neighbours.sh failed"
+        printf '\n== rates and weights of quotas\n'
+        bench/quotas.sh || die "bench/quotas.sh failed"
         ;;
     release)
         printf '\n== rates beside those of the last release\n'

@@ -1,6 +1,7 @@
-"""What overload.py and neighbours.py share: a cluster that clusters.sh has started, and a client
-for its Redis ports."""
+"""What overload.py, neighbours.py and quotas.py share: a cluster that clusters.sh has started, and
+clients for its Redis and HTTP ports."""
 import asyncio
+import json
 import os
 import re
 import ssl
@@ -17,6 +18,7 @@ class Cluster:
         self.folder = folder
         self.endpoints: list[str] = re.findall(r'listening on ([^\s,]*)', ready)
         self.redis_ports = [int(port) for port in re.findall(r'redis on \S*:(\d+)', ready)]
+        self.http_ports = [int(port) for port in re.findall(r'http on \S*:(\d+)', ready)]
 
     def admin(self, *words: str, node: int = 0, may_fail: bool = False) -> str:
         done = subprocess.run([PROGRAM, *words, '-e', self.endpoints[node], '--timeout', '30000'],
@@ -75,6 +77,42 @@ class Redis:
         if not reply or reply[0] == '-':
             self.close()
             raise RedisError(reply[1:].split()[0] if reply else 'UNDETERMINED', reply)
+
+
+class HttpError(Exception):
+    """`code` is the field `error` of the response."""
+
+    def __init__(self, code: str, message: str) -> None:
+        super().__init__(code, message)
+        self.code = code
+
+
+class Http:
+    """A connection for one request at a time, to the paths below /v1."""
+
+    def __init__(self, port: int, namespace: str) -> None:
+        self.port, self.namespace = port, namespace
+        self.streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+
+    def close(self) -> None:
+        if self.streams:
+            self.streams[1].transport.abort()
+        self.streams = None
+
+    async def call(self, method: str, path: str, body: str) -> None:
+        """The body must be ASCII."""
+        self.streams = self.streams or await asyncio.open_connection('127.0.0.1', self.port)
+        reader, writer = self.streams
+        writer.write(f'{method} /v1/{path}?namespace={self.namespace} HTTP/1.1\r\n'
+                     'Host: localhost\r\nContent-Type: application/json\r\n'
+                     f'Content-Length: {len(body)}\r\n\r\n{body}'.encode())
+        head = (await reader.readuntil(b'\r\n\r\n')).decode().lower()
+        answer = await reader.readexactly(int(re.findall(r'content-length: (\d+)', head)[0]))
+        if 'connection: close' in head:
+            self.close()
+        if head.split()[1] != '200':
+            error = json.loads(answer)
+            raise HttpError(error['error'], error['message'])
 
 
 def slow_script(strings: int, key: str) -> tuple[object, ...]:
