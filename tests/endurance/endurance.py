@@ -44,11 +44,15 @@ class Run:
         self.workloads = [kind(self.cluster, plan) for kind in workloads.ALL]
 
     async def start(self) -> None:
-        rules = self.folder / "policy/rules"
+        rules, quotas = self.folder / "policy/rules", self.folder / "policy/quotas"
         rules.mkdir(parents=True)
+        quotas.mkdir()
         for workload in self.workloads:
             if workload.regions:
                 (rules / f"{workload.name}.lua").write_text(FIXED_REGIONS % workload.name)
+            if workload.quota:
+                (quotas / f"{workload.name}.lua").write_text(
+                    f"return {{ namespace = '{workload.name}', {workload.quota} }}")
         await self.cluster.start(OPTIONS % (workloads.Neighbour.POLLS_MAX, rules.parent))
         for workload in self.workloads:
             db = await self.cluster.connect()

@@ -46,6 +46,7 @@ class Workload:
     mode = "txn:60"  # deletes are remembered for a minute, so that the space levels off
     period = 0.5  # seconds from one step to the next, at most
     regions = 0  # into which the range of position() is split; 0: the policies decide
+    quota = ""  # the limits of its namespace, as fields of a Lua table
     db: flotilla.AsyncClient
 
     def __init__(self, cluster: Cluster, plan: Plan) -> None:

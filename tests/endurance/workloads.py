@@ -195,4 +195,28 @@ class Neighbour(Workload):
             require(event, "neighbour: its watch has missed a write")
 
 
-ALL: list[type[Workload]] = [Documents, Orders, Bank, Queue, Sessions, Visitors, Tenants, Neighbour]
+class Hoarder(Workload):
+    """Fills its quota, deletes its rows when it is refused, and begins again when it has room."""
+
+    mode, period = "strong", 1
+    quota = "bytes = '64KiB', ops_per_s = 50, weight = 0.5"
+    ROWS, BYTES, ROWS_MAX = 4, 4000, 4 * PATIENCE_SECONDS
+    refusals = 0  # in a row
+
+    async def step(self) -> None:
+        require(len(self.rows) < self.ROWS_MAX, "hoarder: its quota does not stop it")
+        for i in range(self.ROWS):
+            key, value = b"%08d/%d" % (self.steps, i), self.random.randbytes(self.BYTES)
+            try:
+                await self.write({key: value})
+            except flotilla.ResourceExhausted as error:
+                require("quotas/hoarder.lua" in str(error), f"hoarder: {error}")
+                self.refusals += 1
+                require(self.refusals < PATIENCE_SECONDS, "hoarder: it is empty, but stays full")
+                # The refused key is deleted too, because an earlier attempt may have written it.
+                return await self.write(dict.fromkeys([key, *self.rows]))
+            self.refusals = 0
+
+
+ALL: list[type[Workload]] = [
+    Documents, Orders, Bank, Queue, Sessions, Visitors, Tenants, Neighbour, Hoarder]
