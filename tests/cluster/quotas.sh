@@ -1,0 +1,199 @@
+#!/usr/bin/env bash
+# Quotas on three nodes with users: what each protocol is told, what operators see, and what no quota may prevent.
+# It checks conditions; bench/quotas.sh measures how exactly rates and weights hold.
+# shellcheck source=../setup.sh
+. "$(dirname "$0")/../setup.sh"
+holders=()
+release() {
+    [ ${#holders[@]} = 0 ] || { kill "${holders[@]}" && wait "${holders[@]}"; } 2>/dev/null
+    holders=()
+}
+clean_up() { release; }
+
+# port_of NODE redis|http
+port_of() { grep -oP "$2 on 127\.0\.0\.1:\K\d+" "$tmp/$1.ready" || die "node $1 has no port for $2"; }
+# native, redis and http send a request as $user to node $node, and print the answer or the error.
+user=app node=2
+native() { "$f" --certs "$tmp/$user" -e "127.0.0.1:${cluster_ports[node]}" "$@" 2>&1; }
+redis() {
+    timeout 60 redis-cli -h 127.0.0.1 -p "$(port_of "$node" redis)" --tls --cacert "$tmp/ca/ca.crt" \
+        --cert "$tmp/$user/user.crt" --key "$tmp/$user/user.key" "$@" 2>&1
+}
+http() {
+    curl --noproxy '*' -sSi --max-time 60 --cacert "$tmp/ca/ca.crt" --cert "$tmp/$user/user.crt" --key "$tmp/$user/user.key" \
+        "https://127.0.0.1:$(port_of "$node" http)$1" "${@:2}" 2>&1
+}
+all_metrics() { for i in 1 2 3; do user=root node=$i http /metrics; done | grep -E '^flotilla_(quota|user_connections)'; }
+# burst NAMESPACE: sends four writes at once, which do not wait long.
+burst() { for i in 1 2 3 4; do native kv put -n "$1" a 1 --timeout 300 & done; }
+# quota NAMESPACE FILTER: applies a filter of jq to the namespace's row.
+quota() { "$f" quota list -n "$1" -o json | jq -r ".namespaces[0] | $2"; }
+has_no_error() { "$f" quota list -o json | jq -e '.error == null'; }
+push() { run 0 "$f" policy push "$tmp/policy" --yes --no-preview; }
+
+"$f" cert authority "$tmp/ca" >/dev/null
+"$f" cert node "$tmp/ca" "$tmp/node" --hosts 127.0.0.1 >/dev/null
+for name in root operator app etl; do "$f" cert user "$tmp/ca" "$tmp/$name" >/dev/null; done
+export FLOTILLA_CERTS=$tmp/root
+cluster_new "$tmp" 3 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 300 },
+  tls = { cert_file = '$tmp/node/node.crt', key_file = '$tmp/node/node.key', ca_file = '$tmp/node/ca.crt' },
+  redis = { address = '127.0.0.1:0', timeout_ms = 2000, databases = { 'free-redis', 'small-redis', 'slow-redis' } }," || die 'init failed'
+sed -i 's/http = {/& data_api = true,/' "$tmp"/[123].lua
+for i in 1 2 3; do cluster_start $i || die "node $i did not start"; done
+for name in free small slow; do
+    until_does "$f" namespace create $name-redis --mode redis
+    run 0 "$f" namespace create $name-keys
+done
+for name in root operator app etl; do run 0 "$f" user create $name; done
+for name in app etl; do run 0 "$f" user grant $name write -n '*'; done
+run 0 "$f" user grant operator operate
+
+case_of 'without quotas nobody is limited'
+run 0 "$f" quota list
+is ''
+errs 'no limit is known'
+
+mkdir -p "$tmp/policy/quotas"
+echo "return { namespace = 'small-*', bytes = '200KiB' }" >"$tmp/policy/quotas/small.lua"
+echo "return { namespace = 'slow-*', ops_per_s = 2, cores = 1, weight = 0.5 }" >"$tmp/policy/quotas/slow.lua"
+echo "return { { user = 'etl', connections = 1 }, { user = 'root', connections = 1 } }" >"$tmp/policy/quotas/users.lua"
+push
+
+case_of 'a full namespace refuses writes, by each protocol'
+head -c 100000 /dev/urandom | base64 -w0 >"$tmp/value"
+for key in a b; do
+    until_does native kv put -n small-keys $key "$(head -c 120000 "$tmp/value")"
+    until_says 1 redis -n 1 rpush $key "$(head -c 120000 "$tmp/value")"
+done
+until_says 'limit of bytes' native kv put -n small-keys c 1
+says quotas/small.lua
+until_says 'HTTP/1.1 507' http '/v1/keys/c?namespace=small-keys' -X PUT -d 1
+says quotas/small.lua
+until_says OOM redis -n 1 set c 1
+says quotas/small.lua
+
+case_of 'it can be read, and the others can be written'
+run 0 native kv get -n small-keys a
+run 0 native kv put -n free-keys a 1
+run 0 redis set a 1
+is OK
+run 0 http /readyz
+says 'HTTP/1.1 200'
+
+case_of 'operators see it'
+until_says 'Namespace small-keys is full' "$f" cluster alerts
+until_says ' of 200.0 KiB' "$f" quota list
+until_says $'small-keys\tfull\t' "$f" quota list -o raw
+until_says 'flotilla_quota_full{namespace="small-keys"} 1' all_metrics
+says 'flotilla_quota_limit_bytes{namespace="small-keys"} 204800'
+user=operator until_says '"state":"full"' http /api/verbs/quota.list
+
+case_of 'a rate refuses, by each protocol'
+# Each key or command counts, so one batch uses up the rate of the next minutes.
+seq 400 | sed 's/.*/{"key_text":"&","value_text":"1"}/' >"$tmp/rows"
+run 0 native kv load -n slow-keys "$tmp/rows"
+seq 300 | sed 's/.*/set & 1/' | redis -n 2 --pipe >/dev/null
+until_says 'limit of 2 ops_per_s' native kv put -n slow-keys a 1 --timeout 300
+says quotas/slow.lua
+until_says 'HTTP/1.1 503' http '/v1/keys/a?namespace=slow-keys' -X PUT -d 1
+says quotas/slow.lua
+says Retry-After
+until_says TRYAGAIN redis -n 2 set a 1
+says quotas/slow.lua
+until_says limited quota slow-redis .state
+
+case_of 'a user has so many connections to each node, and an administrator any number'
+for name in etl root; do
+    timeout 300 redis-cli -h 127.0.0.1 -p "$(port_of 2 redis)" --tls --cacert "$tmp/ca/ca.crt" --cert "$tmp/$name/user.crt" \
+        --key "$tmp/$name/user.key" subscribe prices >"$tmp/$name.held" &
+    holders+=($!)
+done
+until_says 'flotilla_user_connections{user="etl"} 1' all_metrics
+says 'flotilla_user_connections_limit{user="etl"} 1'
+grep -ohE 'flotilla_(quota_|user_connections)[a-z_]*' config/monitoring/* | sort -u >"$tmp/alerted"
+while read -r name; do says "$name"; done <"$tmp/alerted"
+user=etl
+until_says 'limit of 1 connections' native status --timeout 1000
+says quotas/users.lua
+until_says 'max number of clients' redis ping
+says quotas/users.lua
+until_says 'HTTP/1.1 503' http '/v1/keys/a?namespace=free-keys'
+says quotas/users.lua
+node=3 until_says PONG redis ping
+until_says 'User etl has 1 of 1 connections' "$f" cluster alerts
+until_says '1 of 1' "$f" quota list
+user=root
+run 0 native status
+run 0 redis ping
+is PONG
+release
+user=etl until_says PONG redis ping
+user=app
+
+case_of 'a throttle needs the right operate, and good arguments'
+run 1 native namespace limit free-keys --ops-per-s 1
+says PERMISSION_DENIED
+run 3 "$f" namespace limit nowhere --ops-per-s 1
+errs nowhere
+for words in '' '--ops-per-s 0' '--ops-per-s many' '--cores 1 --for 60' '--cores 1 --for 31d' '--cores 1 --lift'; do
+    # shellcheck disable=SC2086 # several words
+    run 2 "$f" namespace limit free-keys $words
+done
+
+case_of 'a throttle is audited, and outlasts a push'
+user=operator run 0 native namespace limit free-keys --ops-per-s 1 --for 1h --reason 'runaway export'
+says 'is throttled until'
+until_says namespace.limit "$f" audit list
+says operator
+echo "return { namespace = 'free-keys', ops_per_s = 1e6 }" >"$tmp/policy/quotas/free.lua"
+push
+until_says quotas/free.lua "$f" quota list -n free-keys
+says 'runaway export'
+until_says '(flotilla namespace limit)' burst free-keys
+
+case_of 'limits outlast a restart of all nodes'
+cluster_kill_all
+for i in 1 2 3; do cluster_start $i || die "node $i did not start again"; done
+until_does native kv get -n small-keys a
+run 3 native kv put -n small-keys c 1
+says quotas/small.lua
+until_says '(flotilla namespace limit)' burst free-keys
+until_says operator quota free-keys .throttle.by
+
+case_of 'a throttle can be lifted, and ends by itself'
+run 0 "$f" namespace limit free-keys --lift
+says 'is not throttled'
+until_says 1000000 quota free-keys .ops_per_s
+run 0 "$f" namespace limit free-redis --cores 0.1 --for 1s
+until_says null quota free-redis .throttle
+
+case_of 'a quota that fails or never ends leaves the last limits, and raises an alert'
+for mistake in 'error "no price list"' 'while true do end'; do
+    # A check calls the function with a made-up subject, so only the cluster finds the mistake.
+    echo "return { namespace = 'small-*', bytes = function(_, namespace)
+      if namespace.name:find 'keys' or namespace.name:find 'redis' then $mistake end
+    end }" >"$tmp/policy/quotas/small.lua"
+    push
+    until_says 'A quota fails: quotas/small.lua:2' "$f" cluster alerts
+    until_says 'flotilla_quota_failing 1' all_metrics
+    run 3 native kv put -n small-keys c 1
+    says 'limit of bytes'
+    run 0 "$f" policy rollback
+    until_does has_no_error
+done
+
+case_of 'a full namespace can shrink, and then takes writes again'
+for key in a b; do
+    run 0 native kv delete -n small-keys $key
+    run 0 redis -n 1 lpop $key
+    is "$(head -c 120000 "$tmp/value")"
+done
+until_does native kv put -n small-keys c 1
+until_says OK redis -n 1 set c 1
+
+case_of 'a rollback removes the quotas'
+run 0 "$f" policy rollback --to 0
+until_does native kv put -n slow-keys a 1 --timeout 300
+until_says OK redis -n 2 set a 1
+until_says '"namespaces": []' "$f" quota list -o json
+finish
