@@ -18,6 +18,13 @@ describe('a rate', function()
     assert.near(778, divided.of[2], 1)
   end)
 
+  it('wakes only a store that is at its limit, when its share has grown', function()
+    local function decided(of) return { [7] = { ops_per_s = { floor = 100, of = of } } } end
+    local usage = { { store = 1, is_limited = true }, { store = 2, is_limited = true }, { store = 3, is_limited = false } }
+    local starved = require('lib.quotas.output').starved
+    assert.same({ ['2'] = true }, starved({ { id = 7, usage = usage } }, decided { 330, 200, 200 }, decided { 300 }))
+  end)
+
   for _, stores in ipairs { 3, 30 } do
     for _, refusals in ipairs { 0, 0.02, 1, 10 } do
       it(('holds while the load moves between %d stores, with %g refusals for a request'):format(stores, refusals), function()

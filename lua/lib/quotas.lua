@@ -184,7 +184,7 @@ end
 
 ---@param view kv.View  between two plans it has no regions
 ---@param question kv.QuotaQuestion
----@return { table: kv.QuotaTable, shares: table, report: kv.QuotaReport? }
+---@return { table: kv.QuotaTable, shares: table, starved: table, report: kv.QuotaReport? }
 function quotas.run(view, question)
   local store_count, is_informed = count_stores(view)
   if survey and view.now - view.session_ms > survey.at_ms then survey, decisions = nil, {} end -- another store has led since
@@ -193,12 +193,12 @@ function quotas.run(view, question)
     survey = take_survey(view, question)
     view.trace.quota_boundaries = view.cluster_version >= QUOTAS_VERSION and boundaries_of(survey) or nil
   end
-  local params, tenants = values_of(quota.params), tenants_of(view, question)
-  decisions = quota.decide({ now = view.now, store_count = store_count, namespaces = tenants }, params, decisions)
-  local shares = output.shares(tenants, decisions, is_surveyed)
-  if not survey then return { table = question.in_force, shares = shares } end
+  local params, tenants, earlier = values_of(quota.params), tenants_of(view, question), decisions
+  decisions = quota.decide({ now = view.now, store_count = store_count, namespaces = tenants }, params, earlier)
+  local shares, starved = output.shares(tenants, decisions, is_surveyed), output.starved(tenants, decisions, earlier)
+  if not survey then return { table = question.in_force, shares = shares, starved = starved } end
   view.trace.quotas = output.report(survey, tenants, decisions, question.connections, params) -- for the guards
-  return { table = output.table(survey, tenants, decisions), shares = shares, report = view.trace.quotas }
+  return { table = output.table(survey, tenants, decisions), shares = shares, starved = starved, report = view.trace.quotas }
 end
 
 return quotas

@@ -6,6 +6,7 @@ local files = require 'lib.quotas.files'
 local output = {}
 
 local FILE_BYTES_MAX, LINES_MAX, WARNINGS_MAX = 100, 20, 5
+local CLEAR_GROWTH = 1.2 -- of a share
 local SHARED_MS = 120000 -- by then a namespace should have been split off
 
 --- Returns a path as the table may have it: short, and of printable characters.
@@ -62,6 +63,25 @@ function output.shares(tenants, decisions, with_idle)
     end
   end
   return lists
+end
+
+--- Returns the stores that are at a limit, and now have a clearly larger share. They get it before their next heartbeat.
+---@param tenants kv.Tenant[]
+---@param decisions table<integer, kv.QuotaDecision>
+---@param earlier table<integer, kv.QuotaDecision>  of the last run
+---@return table<string, true>  by the id, as text
+function output.starved(tenants, decisions, earlier)
+  local stores = {}
+  for _, tenant in ipairs(tenants) do
+    for _, field in ipairs(earlier[tenant.id] and { 'ops_per_s', 'cores' } or {}) do
+      local new, old = decisions[tenant.id][field], earlier[tenant.id][field]
+      for _, usage in ipairs(new and old and tenant.usage or {}) do
+        local has_grown = (new.of[usage.store] or new.floor) > CLEAR_GROWTH * (old.of[usage.store] or old.floor)
+        if usage.is_limited and has_grown then stores[tostring(usage.store)] = true end
+      end
+    end
+  end
+  return stores
 end
 
 -- ---- The report ---------------------------------------------------------------------------------------------------

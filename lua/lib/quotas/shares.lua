@@ -10,7 +10,7 @@
 -- 1. Stores get what they demand. If that exceeds the rate, the largest demands are cut to one level.
 -- 2. What is left goes mostly to the stores that are at their limit, because their demand may be any larger.
 -- 3. Headroom and floors come on top. A store that does not use them therefore takes nothing from the others.
--- 4. Shares follow a load that moves only after two or three seconds. What it has lost meanwhile is made up slowly.
+-- 4. Shares follow a load that moves only after about two seconds. What it has lost meanwhile is made up slowly.
 
 local shares = {}
 

@@ -82,6 +82,13 @@ void pd_shares_obey(struct pd *pd, const struct pd_plan *plan)
         return;
     value_put_copy(&s->answer, plan->quotas);
     s->answered_at = env_now(pd->env);
+    for (size_t i = 0; i < pd->stores.count && pd->config.wake != NULL; i++) {
+        uint64_t store = pd->stores.items[i]->store.id;
+        char id[24];
+        snprintf(id, sizeof id, "%llu", (unsigned long long)store);
+        if (value_get(value_get(plan->quotas, "starved"), id) != NULL)
+            pd->config.wake(pd->config.user, store);
+    }
 }
 
 static void run_ended(void *user, const struct pd_plan *plan)
