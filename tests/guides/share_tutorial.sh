@@ -8,4 +8,7 @@ need_program
 # shellcheck source=../lib/tutorial-lib.sh
 . tests/lib/tutorial-lib.sh
 run_tutorial docs/guides/share-a-cluster.md 14
+for pair in quotas/demo:size quotas/reports:rate quotas/shop:priority quotas/tenants:family guards/shop:guard; do
+    [ "$(cat "policy/${pair%:*}.lua" "policy/spec/${pair#*:}_spec.lua" | wc -l)" -le 15 ] || die "$pair has more than 15 lines"
+done
 echo "ok: $blocks blocks of the tutorial"
