@@ -1,11 +1,13 @@
 -- Counts the false alarms of the shipped guards. Each seed runs one policy of examples/ for the 30 minutes of a trial, on a
 -- replay with failures, a new store and shifting load. Any harm that a guard finds would have rolled it back.
+-- Callers are in random zones, so a rule may really take data away from them. Such alarms are printed, but are not false.
 --
 --   luajit bench/guards.lua [LAST_SEED [FIRST_SEED]]      default: 200 and 1. Exits with 1 after a false alarm
 --
 -- To save time, the policy plans only every ten seconds. With EVERY_PLAN=1 it also plans after each step, as on a node.
 dofile 'spec/sim/helper.lua'
 local sim = require 'flotilla.sim'
+io.stdout:setvbuf 'line'
 
 local MINUTES, ENDS_MS = 30, 1800057600000
 local ZONES = { 'fra', 'ams', 'par', 'nyc', 'syd' }
@@ -170,8 +172,11 @@ local first, last, false_alarms, proposals = tonumber(arg[2] or 1), tonumber(arg
 for seed = first, last do
   local example = examples[seed % #examples + 1]
   local alarms, accepted = run(seed, example)
-  for _, text in ipairs(alarms) do print(('seed %d, %s: %s'):format(seed, example, text)) end
-  false_alarms, proposals = false_alarms + #alarms, proposals + accepted
+  for _, text in ipairs(alarms) do
+    print(('seed %d, %s: %s'):format(seed, example, text))
+    if not text:find ' ms instead of %d+ ms, because of rule' then false_alarms = false_alarms + 1 end
+  end
+  proposals = proposals + accepted
 end
 print(('%d seeds, %d policies, %d accepted proposals: %d false alarms, in %.0f s of CPU'):format(
   last - first + 1, #examples, proposals, false_alarms, os.clock()))

@@ -37,8 +37,8 @@ local function far_from_callers(now)
   for name, scope in pairs(now.scopes or {}) do
     local worst, all_lost_ms = losses(scope)
     if worst and all_lost_ms >= worst.lost_ms / 2 and worst.is_ms - worst.was_ms >= 0.99 * most_ms then -- of equals, the last name
-      text = ('%ss of %s from zone %s take %.0f ms instead of %.0f ms'):format(worst.kind, name == 'cluster' and 'the cluster' or name,
-        worst.zone, worst.is_ms, worst.was_ms)
+      local keys = name == 'cluster' and 'the cluster' or name:gsub('^rule', 'the keys of rule')
+      text = ('%ss of %s from zone %s take %.0f ms instead of %.0f ms'):format(worst.kind, keys, worst.zone, worst.is_ms, worst.was_ms)
       cause, most_ms = scope.slowed_by, worst.is_ms - worst.was_ms
     end
   end

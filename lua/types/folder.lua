@@ -65,7 +65,7 @@ function modules(folder) end
 ---@field usable number of stores
 ---@field stores table<string, kv.StoreFacts> by id, as text. `before` has at most 100
 ---@field scope kv.ScopeFacts of the guard's `scope`; default: the cluster
---- By name: 'cluster', 'namespace shop', 'rule eu', and 'family tenant-*' if a guard names it. `before` has the 64 busiest and
+--- By name: 'cluster', 'namespace shop', 'rule eu', and 'family tenant-*' if a guard names it. `before` has the 48 busiest and
 --- those that guards name, and zones only for the latter and the cluster.
 ---@field scopes? table<string, kv.ScopeFacts>
 ---@field places? kv.Place[] only in `before`, for lib/guards/effects.lua

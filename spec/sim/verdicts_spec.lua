@@ -48,7 +48,7 @@ describe('a trial undoes', function()
   it('a rule that sends data away from its callers, and says how to declare that', function()
     two_continents('prefer_replica = ' .. EU)
     load { zone = 'fra' }
-    assert_undone("guard latency: %a+ of rule r from zone fra take 10%d ms instead of %d ms, because of rule r; "
+    assert_undone("guard latency: %a+ of the keys of rule r from zone fra take 10%d ms instead of %d ms, because of rule r; "
       .. ".*add intended = 'latency' to rule r",
       rule('prefer_replica = ' .. US))
   end)

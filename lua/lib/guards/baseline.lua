@@ -3,14 +3,14 @@
 -- Completes `before` with what the guards compare by scope, and finds out what a revision has changed. All of it is saved
 -- in one row, so it keeps only the scopes that matter most.
 
-local effects = require 'lib.guards.effects'
 local facts = require 'lib.guards.facts'
 local split = require 'split'
 local values_of = require 'lib.values'
 
 local baseline = {}
 
-local SCOPES_MAX, FILES_MAX = 64, 100
+local SCOPES_MAX, FILES_MAX = 48, 100
+local LATER_SCOPES_MAX = 16 -- for the quotas of a revision that continues a trial
 
 ---@class kv.Settings of a policy
 ---@field checksums table<string, number>  of the user's files, and of the 'parameters'
@@ -83,17 +83,21 @@ end
 ---@param now kv.FactsNow
 ---@param survey kv.Survey
 ---@param named table<string, true>
----@param is_settled boolean  false: regions may be where chance has put them, as in a new cluster
-function baseline.complete(before, now, survey, named, is_settled)
-  before.places = before.places or is_settled and effects.places(survey) or nil
+function baseline.complete(before, now, survey, named)
   local is_first = not before.scopes
   before.scopes = before.scopes or choose_scopes(now)
   for name in pairs(named) do
     local scope = survey.scopes[name]
     if scope and (is_first or not before.scopes[name]) then before.scopes[name] = to_keep(scope, --[[ with_zones ]] true) end
   end
+  local room = SCOPES_MAX + LATER_SCOPES_MAX
+  for _ in pairs(before.scopes) do room = room - 1 end
   for _, row in ipairs(now.quotas.namespaces or {}) do
-    local kept = before.scopes['namespace ' .. row.namespace]
+    local name = 'namespace ' .. row.namespace
+    if room > 0 and not before.scopes[name] and survey.scopes[name] and now.changed[row.file or ''] then
+      before.scopes[name], room = to_keep(survey.scopes[name], --[[ with_zones ]] false), room - 1
+    end
+    local kept = before.scopes[name]
     if kept then kept.own_bytes = kept.own_bytes or row.used_bytes end
   end
 end

@@ -13,28 +13,30 @@ local scopes = require 'lib.rules.scopes'
 
 local effects = {}
 
-local PLACES_BYTES_MAX, PLACE_BYTES = 20000, 50 -- `before` is saved in one row
+local PLACES_BYTES_MAX, PLACE_BYTES = 12000, 50 -- `before` is saved in one row
+local WEAKENED_MAX = 64
 local RETURN_MS = 120000 -- leaders need some time to go back to a store that was down
 local LEADER_FIELDS = { 'may_lead', 'prefer_leader' }
 local PLACING_FIELDS = { 'may_lead', 'prefer_leader', 'may_hold', 'prefer_replica', 'isolate', 'min_per', 'max_per', 'voters' }
 
---- Returns the places of as many sampled regions as fit, in the order of their keys. The busiest of each scope come first.
+--- Returns the places of as many sampled regions as fit, in the order of their keys. The busiest region of each scope goes
+--- before the others, and the scopes of changed rules go first.
 ---@param survey kv.Survey
+---@param is_changed table<string, boolean>  by the name of a scope
 ---@return kv.Place[]
-function effects.places(survey)
-  local ranked, rank, places, bytes = {}, {}, {}, 0
+function effects.places(survey, is_changed)
+  local ranked, load, priority, places, bytes = {}, {}, {}, {}, 0
   for id, sample in pairs(survey.examined) do
-    if sample then ranked[#ranked + 1], rank[id] = sample, sample.reads_per_s + sample.writes_per_s end
+    if sample then ranked[#ranked + 1], load[id], priority[id] = sample, sample.reads_per_s + sample.writes_per_s, 0 end
   end
-  local is_first = {}
-  for _, weights in pairs(survey.samples) do
+  for name, weights in pairs(survey.samples) do
     local busiest
-    for id in pairs(weights) do busiest = (not busiest or rank[id] > rank[busiest]) and id or busiest end
-    if busiest and rank[busiest] > 0 then is_first[busiest] = true end
+    for id in pairs(weights) do busiest = (not busiest or load[id] > load[busiest]) and id or busiest end
+    if busiest then priority[busiest] = math.max(priority[busiest], is_changed[name] and 2 or load[busiest] > 0 and 1 or 0) end
   end
   table.sort(ranked, function(a, b)
-    if is_first[a.id] ~= is_first[b.id] then return is_first[a.id] == true end
-    return rank[a.id] > rank[b.id] or rank[a.id] == rank[b.id] and a.from < b.from
+    if priority[a.id] ~= priority[b.id] then return priority[a.id] > priority[b.id] end
+    return load[a.id] > load[b.id] or load[a.id] == load[b.id] and a.from < b.from
   end)
   for _, sample in ipairs(ranked) do
     bytes = bytes + PLACE_BYTES + #sample.from + #(sample.to or '')
@@ -186,7 +188,8 @@ function comparison:time(sample)
   local cause = has_moved and not intent.covers(self.rules, sample.from, 'latency') and self:cause_of(sample, old) or nil
   for zone, share in pairs(sample.zones) do
     local was_read, was_write = self.survey:latency(old, zone)
-    local read_ms, write_ms = self.survey:latency(sample, zone)
+    local read_ms, write_ms = was_read, was_write
+    if has_moved then read_ms, write_ms = self.survey:latency(sample, zone) end
     if was_read and read_ms then
       if not cause then read_ms, write_ms = math.min(read_ms, was_read), math.min(write_ms, was_write) end
       by_zone[zone] = { share * sample.reads_per_s, share * sample.writes_per_s, was_read, was_write, read_ms, write_ms }
@@ -245,20 +248,20 @@ function comparison:weakened(sample)
     is = { voters = #sample.voters, zones = zones, survives_zone = survives } } or nil
 end
 
---- Adds `weakened` to the facts, and `slowed_by` and `effect` to their scopes and zones.
+--- Sets `slowed_by` of the survey's scopes, and `effect` of their zones. Returns the regions that were weakened.
 ---@param survey kv.Survey
 ---@param rules kv.Rules
 ---@param before kv.Facts
 ---@param now kv.FactsNow
-function effects.add(survey, rules, before, now)
-  local age_ms, timed, causes = now.at_ms - before.at_ms, {}, {}
+---@return kv.Weakened[]
+function effects.compare(survey, rules, before, now)
+  local age_ms, timed, causes, weakened = now.at_ms - before.at_ms, {}, {}, {}
   local self = setmetatable({ survey = survey, rules = rules, before = before, now = now, is_calm = now.calm_ms >= age_ms,
     has_missed = rules.view.session_ms < age_ms }, comparison)
-  now.weakened = {}
   for id, sample in pairs(before.places and survey.examined or {}) do
     if sample then
       timed[id], causes[id] = self:time(sample)
-      now.weakened[#now.weakened + 1] = #now.weakened < 16 and self:weakened(sample) or nil
+      weakened[#weakened + 1] = #weakened < WEAKENED_MAX and self:weakened(sample) or nil
     end
   end
   for name, scope in pairs(survey.scopes) do
@@ -266,6 +269,7 @@ function effects.add(survey, rules, before, now)
     for _, zone in pairs(scope.zones) do zone.effect = nil end
     add_timings(scope, survey.samples[name], function(id) return timed[id] or {}, causes[id] end)
   end
+  return weakened
 end
 
 return effects

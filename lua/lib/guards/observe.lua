@@ -16,6 +16,7 @@ local REUSE_MS_PER_REGION, REUSE_MAX_MS = 100, 60000 -- a survey that has examin
 local SETTLED_MS = 300000
 
 local last ---@type kv.Survey?
+local compared ---@type { before_ms: number, weakened: kv.Weakened[] }?  with which baseline, since `last` was taken
 
 ---@class kv.Observation what one run of the guards knows beside the view
 ---@field question kv.GuardQuestion
@@ -43,12 +44,20 @@ return function(view, memory, now, given)
   local before, rules = memory.before, rules_of(view)
   local age_ms = last and view.now - last.at_ms
   if not last or not before.scopes or age_ms < 0 or age_ms > math.min(REUSE_MAX_MS, REUSE_MS_PER_REGION * last.count) then
-    last = survey.take(view, rules, given.named, given.question.usage or {})
+    last, compared = survey.take(view, rules, given.named, given.question.usage or {}), nil
   end
   now.scopes, now.quotas = last.scopes, view.trace.quotas or {}
   now.changed = baseline.changed(before.settings, given.checksums)
-  baseline.complete(before, now, last, given.named, is_settled(view, memory, now, given.question))
-  effects.add(last, rules, before, now)
+  baseline.complete(before, now, last, given.named)
+  if not before.places and is_settled(view, memory, now, given.question) then
+    local is_changed = {}
+    for _, rule in ipairs(rules:list()) do is_changed['rule ' .. rule.name] = now.changed[rule.checked.file] ~= nil end
+    before.places = effects.places(last, is_changed)
+  end
+  if not compared or compared.before_ms ~= before.at_ms then
+    compared = { before_ms = before.at_ms, weakened = effects.compare(last, rules, before, now) }
+  end
+  now.weakened = compared.weakened
   goals.add(rules, before, now, given.question.has_held_splits)
   return intent.of(rules)
 end

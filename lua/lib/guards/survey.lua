@@ -43,6 +43,7 @@ local OPS_MIN = 0.01
 ---@field count integer  of those
 ---@field stores table<string, kv.Located|{ sync_ms: number }>
 ---@field distances kv.Distances
+---@field commits_ms table<string, number|false>  by leader and voters
 
 --- Returns the facts of a scope without keys.
 ---@return kv.ScopeFacts
@@ -57,10 +58,14 @@ end
 ---@return number? read_ms
 ---@return number? write_ms
 function survey:latency(place, zone)
-  local leader, voters = self.stores[place.leader], {}
-  for _, id in ipairs(place.voters) do voters[#voters + 1] = self.stores[id] end
+  local leader, route = self.stores[place.leader], place.leader .. ':' .. table.concat(place.voters, ' ')
   if not leader then return nil end
-  local read_ms, write_ms = self.distances:latency(zone, leader, self.distances:commit(leader, voters, #place.voters))
+  if self.commits_ms[route] == nil then
+    local voters = {}
+    for _, id in ipairs(place.voters) do voters[#voters + 1] = self.stores[id] end
+    self.commits_ms[route] = self.distances:commit(leader, voters, #place.voters) or false
+  end
+  local read_ms, write_ms = self.distances:latency(zone, leader, self.commits_ms[route] or nil)
   return write_ms and read_ms, write_ms
 end
 
@@ -196,7 +201,8 @@ end
 ---@param rows kv.GuardUsage[]
 ---@return kv.Survey
 function survey.take(view, rules, named, rows)
-  local self, list = setmetatable({ at_ms = view.now, scopes = {}, samples = {}, examined = {}, count = 0, stores = {} }, survey), {}
+  local self = setmetatable({ at_ms = view.now, scopes = {}, samples = {}, examined = {}, count = 0, stores = {}, commits_ms = {} }, survey)
+  local list = {}
   for store in view:stores() do
     list[#list + 1] = { id = tostring(store.id), labels = store.labels, round_trips_ms = store.round_trips_ms, sync_ms = store.sync_ms }
     self.stores[tostring(store.id)] = list[#list]
