@@ -134,7 +134,7 @@ function comparison:reaches_anywhere(cause)
 end
 
 --- Returns why a region has left its old place; nil if chance or a failure explains it as well. Balance moves leaders
---- anywhere, so it is blamed only if a rule that may have held them is gone or edited.
+--- anywhere, so it is blamed only if a rule that may have held them is gone, or one of theirs is edited.
 ---@param sample kv.Sample
 ---@param old kv.Place
 ---@return kv.Cause?
@@ -143,7 +143,10 @@ function comparison:cause_of(sample, old)
     return self.now.calm_ms >= RETURN_MS and self:moving_rule(sample, has(sample.voters, old.leader) and LEADER_FIELDS or nil) or nil
   end
   local changed, has_lost_rule = self.now.changed, false
-  for file, how in pairs(changed) do has_lost_rule = has_lost_rule or how ~= 'added' and file:find '^rules/' ~= nil end
+  for file, how in pairs(changed) do has_lost_rule = has_lost_rule or how == 'removed' and file:find '^rules/' ~= nil end
+  for _, rule in ipairs(intent.rules_at(self.rules, sample.from)) do
+    has_lost_rule = has_lost_rule or changed[rule.checked.file] == 'edited'
+  end
   return self:moving_rule(sample) or self.has_missed and self:new_rule(sample, PLACING_FIELDS) or self:mover(function(cause)
     return self:reaches_anywhere(cause) or has_lost_rule and sample.from == old.from and sample.to == old.to
   end)
