@@ -96,6 +96,7 @@ describe('a new guard', function()
     end
     assert.is_false(refuses { name = 'latency', found = 'slow', only_warns = true })
     assert.is_true(refuses { name = 'latency', found = 'slow' })
+    assert.same({ 'guard latency: slow' }, (report.warnings { guards = { { name = 'latency', suspects = 'slow', only_warns = true } } }))
   end)
 end)
 

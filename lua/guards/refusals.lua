@@ -34,7 +34,7 @@ end
 local function by_quotas(before, now)
   local function blame(row)
     local is_new = row.file and (now.changed[row.file] or now.changed.parameters)
-    return is_new and not row.is_intended and not row.is_throttled and { name = row.file, file = row.file, reason = row.file }
+    return is_new and not row.is_intended and not row.is_throttled and { name = row.file, file = row.file, reason = row.file } or nil
   end
   for _, quota in ipairs(now.quotas.namespaces or {}) do
     local name, cause = 'namespace ' .. quota.namespace, blame(quota)

@@ -193,7 +193,7 @@ function comparison:time(sample)
     local was_read, was_write = self.survey:latency(old, zone)
     local read_ms, write_ms = was_read, was_write
     if has_moved then read_ms, write_ms = self.survey:latency(sample, zone) end
-    if was_read and read_ms then
+    if was_read and was_write and read_ms and write_ms then
       if not cause then read_ms, write_ms = math.min(read_ms, was_read), math.min(write_ms, was_write) end
       by_zone[zone] = { share * sample.reads_per_s, share * sample.writes_per_s, was_read, was_write, read_ms, write_ms }
     end

@@ -136,7 +136,7 @@ function inspection:why_unrepaired(region, down_ms)
     if store.usable and not holds[id] then has_spare, has_allowed = true, has_allowed or not terms.voter[u64(id)] end
   end
   local patient = repairs.patient_rule({ rules = self.rules }, region)
-  local wait_ms = math.max(patient and patient.given.max_down_ms or 0, self.view.max_down_ms)
+  local wait_ms = math.max(tonumber(patient and patient.given.max_down_ms) or 0, self.view.max_down_ms)
   if not has_spare or down_ms < wait_ms and wait_ms <= PATIENCE_MAX_MS then return nil end
   if down_ms < wait_ms and wait_ms > self.view.max_down_ms then return self:if_changed(patient) end
   if not has_allowed then return self:if_changed(self:rule_with(region, 'may_hold')) end
@@ -167,7 +167,7 @@ end
 ---@return boolean
 function inspection:intends_unmet(name)
   self.intents = self.intents or intent.of(self.rules)
-  return intent.excuses(self.intents.goals, { name = 'rule ' .. name, is_rule = true })
+  return intent.excuses(self.intents.goals, { name = 'rule ' .. name, is_rule = true } --[[@as table]])
 end
 
 --- Returns the rules that do not hold, although nothing moves any more.

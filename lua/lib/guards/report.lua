@@ -13,7 +13,8 @@ function report.warnings(given)
   local harms, failures = {}, { given.error and 'the guards give no verdict: ' .. given.error:match '^[^\n]*' }
   for _, guard in ipairs(given.guards or {}) do
     if guard.found then harms[#harms + 1] = ('guard %s: %s'):format(guard.name, guard.harm or guard.found) end
-    if guard.unmet and not guard.found then harms[#harms + 1] = ('guard %s: %s'):format(guard.name, guard.unmet) end
+    local other = guard.unmet or guard.only_warns and guard.suspects -- a preview comes to rest before that has lasted
+    if other and not guard.found then harms[#harms + 1] = ('guard %s: %s'):format(guard.name, other) end
     mild[guard.name] = guard.only_warns
     if guard.error then failures[#failures + 1] = ('guard %s gives no verdict: %s'):format(guard.name, guard.error) end
   end

@@ -12,9 +12,6 @@ local ranges = require 'lib.rules.ranges'
 local scopes = require 'lib.rules.scopes'
 local usage = require 'lib.guards.usage'
 
-local survey = {}
-survey.__index = survey
-
 local SAMPLES = 1024 -- regions, shared by all scopes
 local SAMPLES_MIN, SAMPLES_MAX = 2, 256 -- of one scope
 local PIECES_MAX = 2000 -- ranges of keys in the scopes of all rules; further rules are left out
@@ -44,6 +41,8 @@ local OPS_MIN = 0.01
 ---@field stores table<string, kv.Located|{ sync_ms: number }>
 ---@field distances kv.Distances
 ---@field commits_ms table<string, number|false>  by leader and voters
+local survey = {}
+survey.__index = survey
 
 --- Returns the facts of a scope without keys.
 ---@return kv.ScopeFacts
@@ -157,7 +156,7 @@ end
 function survey:add_zones(scope, weights)
   local timed = survey.empty()
   for id, weight in pairs(weights) do
-    local sample = assert(self.examined[id])
+    local sample = self.examined[id] --[[@as kv.Sample]]
     for _, voter in ipairs(sample.voters) do
       local zone = self.stores[voter] and zone_of(scope, distances.zone_of(self.stores[voter]))
       if zone then zone.bytes = zone.bytes + weight * sample.bytes end
