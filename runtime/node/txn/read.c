@@ -243,6 +243,11 @@ static void scanned(struct region_scan *s)
 {
     struct txn_read *r = container_of(s, struct txn_read, scan);
     r->backoff_ms = s->backoff_ms;
+    uint64_t given = r->live > 0 ? r->live : 1;
+    if (s->context.is_charged &&
+        s->rows > given) /* tombstones, and the row that ends a page, are free */
+        quota_charge(quota_of(region_quotas(r->txn->node->regions), r->args.ns),
+                     -(double)(s->rows - given), /* seconds */ 0);
     if (s->rc == ERR_OK && s->more)
         must_append(&r->next, buf_bytes(&s->next));
     buf_free(&s->next);

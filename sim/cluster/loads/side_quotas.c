@@ -220,7 +220,13 @@ static void answered(struct side_load *load, size_t ns, err_t rc, struct bytes r
                  (const char *)message.data);
 }
 
-/* Each is one operation. `value` has four bytes. */
+/* A transaction has two keys, and a scan of the tenant finds two rows. */
+static unsigned operations_of(uint32_t ns, enum kind kind)
+{
+    return kind == TXN || (kind == SCAN && ns == TENANT) ? 2 : 1;
+}
+
+/* `value` has four bytes. */
 static void send(struct quotas_load *q, unsigned node, uint32_t ns, enum kind kind, const char *key,
                  const char *value)
 {
@@ -241,12 +247,15 @@ static void send(struct quotas_load *q, unsigned node, uint32_t ns, enum kind ki
     else if (kind == DELETE || kind == GET) /* they have the same fields */
         PB_ENCODE(&body, PB(RawGetRequest, .namespace_id = ns, .key = PB_TEXT(key)));
     else if (kind == SCAN)
-        PB_ENCODE(&body,
-                  PB(RawScanRequest, .namespace_id = ns, .start_key = PB_TEXT(key), .limit = 1));
+        PB_ENCODE(&body, PB(RawScanRequest, .namespace_id = ns, .start_key = PB_TEXT(key),
+                            .limit = operations_of(ns, kind)));
     else if (kind == READ)
         PB_ENCODE(&body, PB(TxnReadRequest, .namespace_id = ns, .key = PB_TEXT(key)));
     else if (methods[kind] == NET_TXN)
-        PB_ENCODE(&body, PB(TxnRequest, .namespace_id = ns, .n_writes = 1, .writes = &write));
+        PB_ENCODE(&body,
+                  PB(TxnRequest, .namespace_id = ns, .n_writes = operations_of(ns, kind),
+                     .writes = (PbTxnWrite *[]){
+                         write, PB(TxnWrite, .kind = TXN_WRITE_DELETE, .key = PB_TEXT("zq")) }));
     else
         PB_ENCODE(&body,
                   PB(CallRequest, .namespace_id = ns, .key = PB_TEXT(key), .home_is_final = true,
@@ -268,7 +277,7 @@ static void expect(struct quotas_load *q, uint32_t ns, enum kind kind, const cha
                   err_name(q->rc), err_name(expected), q->message);
 }
 
-/* Offers up to 200 requests a second, and returns how many were served. */
+/* Offers up to 200 requests a second, and returns how many operations were served. */
 static unsigned offer(struct quotas_load *q, unsigned node, uint32_t ns, enum kind kind,
                       unsigned seconds)
 {
@@ -279,7 +288,7 @@ static unsigned offer(struct quotas_load *q, unsigned node, uint32_t ns, enum ki
         if (kind != TIMER && q->load.running < SIDE_REQUESTS_MAX - 1)
             send(q, node, ns, kind, "q", "more");
     }
-    return kind == TIMER ? q->timer_runs : q->served;
+    return kind == TIMER ? q->timer_runs : q->served * operations_of(ns, kind);
 }
 
 /* ---- After the faults ---- */
@@ -346,6 +355,17 @@ static void check_throttle(struct quotas_load *q, double per_s, double shares)
     expect_rate(q, i, GET, has_policies(&q->load) ? 0 : 2 * per_s);
 }
 
+static void check_cores(struct quotas_load *q, double shares)
+{
+    enum { CALLS_PER_CORE = 50000 }; /* in virtual time */
+    const char *duration = has_policies(&q->load) ? "1m" : NULL;
+    insist(q, (struct limits){ .cores = 0.001 }, LIMITED - 1, duration);
+    expect_rate(q, LIMITED - 1, CALL, 0.001 * CALLS_PER_CORE / shares);
+    expect_rate(q, LIMITED - 1, GET, /* per_s */ 0);
+    if (duration != NULL)
+        insist(q, (struct limits){ 0 }, LIMITED - 1, "0");
+}
+
 static void check_full(struct quotas_load *q)
 {
     expect(q, TENANT, PUT, "qa", "more", ERR_OK);
@@ -386,22 +406,23 @@ static void check_restart(struct quotas_load *q)
 
 static void finish(struct side_load *load)
 {
-    enum { CALLS_PER_CORE = 50000 }; /* in virtual time */
     struct quotas_load *q = of(load);
     double per_s = (double)prng_range(&load->prng, 17, 25), shares = count_shares(q);
     load->timeout_ns = 5 * SECOND;
     side_push_app(load, "apps", names, app, KINDS);
+    expect(q, TENANT, PUT, "q1", "more", ERR_OK);
+    expect(q, TENANT, PUT, "q2", "more", ERR_OK);
     if (!has_policies(load)) {
         insist(q, (struct limits){ .ops_per_s = 2 * per_s * shares }, 0, NULL);
         for (size_t i = 0; i < LIMITED + 2; i++)
             expect_rates(q, i < LIMITED ? i : LIMITED - 1, 2 * per_s);
+        expect_rate(q, LIMITED - 1, TIMER, 2 * per_s);
         expect_rate(q, LIMITED - 1, TOUCH, /* per_s */ 0);
     }
     check_throttle(q, per_s, shares);
+    check_cores(q, shares);
     if (has_policies(load))
         return;
-    insist(q, (struct limits){ .cores = 0.001 }, 0, NULL);
-    expect_rate(q, LIMITED - 1, CALL, 0.001 * CALLS_PER_CORE / shares);
     check_full(q);
     if (prng_chance(&load->prng, 1, 2))
         check_restart(q);
