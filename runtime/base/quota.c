@@ -43,6 +43,8 @@ enum quota_rate quota_lacks(struct quota *q, unsigned flags, uint64_t now)
             (rate != QUOTA_CORES || (flags & QUOTA_RUNS) != 0))
             lacking = rate;
     }
+    if ((flags & (QUOTA_GOES_FIRST | QUOTA_RUNS)) == QUOTA_GOES_FIRST)
+        return QUOTA_RATES; /* no debt may block a delete, or leave a batch half done */
     q->use.is_limited |= lacking < QUOTA_PACE;
     return lacking;
 }

@@ -75,11 +75,12 @@ TEST(refused_callers_come_back_one_after_the_other)
     end();
 }
 
-TEST(deletes_pass_a_flood_but_have_the_rate_too)
+TEST(repeats_of_calls_pass_a_flood_and_deletes_pass_any_debt)
 {
     struct quota *q = limit(1, QUOTA_OPS, 100);
     offer(q, 1000, 0);
-    CHECK_EQ(offer(q, 1000, QUOTA_GOES_FIRST), 100);
+    CHECK_EQ(offer(q, 1000, QUOTA_GOES_FIRST | QUOTA_RUNS), 100);
+    CHECK_EQ(offer(q, 1000, QUOTA_GOES_FIRST), 1000);
     end();
 }
 

@@ -44,7 +44,7 @@ struct node_pd_client {
     struct node_operators operators;
     struct env_timer timer;
     struct net_peer_call call;
-    struct buf heartbeat; /* the last one, encoded */
+    struct buf heartbeat;      /* the last one, encoded */
     bool running;              /* between node_pd_client_start() and node_pd_client_stop() */
     bool awaits_response;      /* the last heartbeat has no response yet */
     bool send_again;           /* send another heartbeat at once, or after the awaited response */

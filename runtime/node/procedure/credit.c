@@ -4,6 +4,8 @@
  * that arrive together would pass. */
 #include "call.h"
 
+#include <strings.h>
+
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/msgpack.h"
@@ -22,6 +24,29 @@ static bool is_redis(const struct procedure_call *c)
     return c->message != NULL && script_app_is_builtin(from_pb(c->message->procedure));
 }
 
+static bool is_word(struct bytes name, const char *word)
+{
+    return name.len == strlen(word) && strncasecmp((const char *)name.data, word, name.len) == 0;
+}
+
+/* The arguments of a Redis call are a session, and then commands (lua/redis/init.lua). */
+static bool only_deletes(const struct procedure_call *c)
+{
+    struct bytes in = is_redis(c) ? from_pb(c->message->arguments) : BYTES("");
+    struct msgpack_token list, words, name;
+    bool deletes = msgpack_next(&in, &list) && list.kind == MSGPACK_LIST && list.count > 1;
+    for (uint32_t i = 1; deletes && i < list.count; i++) {
+        deletes = msgpack_skip(&in, NULL) == ERR_OK;
+        struct bytes command = in;
+        deletes = deletes && msgpack_next(&command, &words) && words.kind == MSGPACK_LIST &&
+                  msgpack_next(&command, &name) &&
+                  (name.kind == MSGPACK_STR || name.kind == MSGPACK_BIN) &&
+                  (is_word(name.bytes, "del") || is_word(name.bytes, "unlink") ||
+                   is_word(name.bytes, "flushdb"));
+    }
+    return deletes;
+}
+
 /* A refusal would leave a repeat in doubt, and cost a waiter its place. */
 static unsigned flags_of(const struct procedure_call *c)
 {
@@ -29,9 +54,8 @@ static unsigned flags_of(const struct procedure_call *c)
     return QUOTA_RUNS | (has_begun ? QUOTA_GOES_FIRST : 0);
 }
 
-static void begin(struct procedure_call *c)
+static void pay(struct procedure_call *c)
 {
-    struct node *n = c->owner->node;
     struct quota *q = quota_of_call(c);
     struct bytes arguments = is_redis(c) ? from_pb(c->message->arguments) : BYTES("");
     struct msgpack_token list; /* of the session and the commands */
@@ -40,6 +64,11 @@ static void begin(struct procedure_call *c)
     c->paid.ops = is_pipeline ? list.count - 1 : 1;
     c->paid.seconds = c->paid.ops * q->call_seconds;
     quota_charge(q, c->paid.ops, c->paid.seconds);
+}
+
+static void begin(struct procedure_call *c)
+{
+    struct node *n = c->owner->node;
     if (c->message != NULL && c->home.len == 0 && !config_is_gateway(&n->config))
         procedure_run_alone(c, /* is_guess */ false);
     else if (is_redis(c) && c->message->context->stale_ms != 0)
@@ -71,6 +100,11 @@ void procedure_begin_with_credit(struct procedure_call *c)
     enum quota_rate rate = quota_lacks(q, flags_of(c), env_now(p->node->env));
     bool is_first = pool_held(&p->without_credit.calls, c->ns) == 0 || flags_of(c) != QUOTA_RUNS;
     if ((rate == QUOTA_RATES && is_first) || p->stopped || !runs_here(c)) {
+        pay(c);
+        begin(c);
+        return;
+    }
+    if (only_deletes(c)) { /* free of charge, like other deletes beyond a rate */
         begin(c);
         return;
     }
@@ -109,6 +143,7 @@ void procedure_poll_credit(struct env_timer *timer)
         struct err e;
         if (p->stopped || quota_lacks(q, flags_of(c), now) == QUOTA_RATES) {
             count_waiting(c, -1);
+            pay(c);
             begin(c);
         } else if (has_waited_enough(c, now) &&
                    quota_check(q, flags_of(c), now, &backoff_ms, &e) != ERR_OK) {

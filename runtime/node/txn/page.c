@@ -142,7 +142,8 @@ static err_t decode(struct page *p, struct err *e)
                                .limit_bytes = config->region.scan_bytes_max,
                                .keys_only = q->keys_only,
                                .down = q->reverse && !r->one_key };
-    r->context.is_charged = true;
+    /* A sweeper asks whether a lease is alive. The limit, which means nothing for one key, tells that apart. */
+    r->context.is_charged = !(r->one_key && q->keys_only && q->limit == UINT32_MAX);
     r->context.may_rest = !r->one_key && r->args.limit > REGION_SHORT_SCAN_ROWS;
     if (r->args.start.len > COMMAND_KEY_MAX || r->args.end.len > COMMAND_KEY_MAX)
         return err_set(e, ERR_TOO_LARGE, "a key is too long: at most %d bytes", COMMAND_KEY_MAX);

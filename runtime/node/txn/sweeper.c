@@ -601,7 +601,7 @@ static void read_leases(struct node_sweeper *s)
         if (lease == NULL)
             return;
         PB_ENCODE(&body, PB(TxnReadRequest, .namespace_id = lease->ns, .key = to_pb(lease->id.key),
-                            .keys_only = true));
+                            .keys_only = true, .limit = /* makes it free: page.c */ UINT32_MAX));
         s->lease_reads++;
         node_access_ask(s->node, NULL, NET_TXN_READ, &body, now + TIMEOUT_NS, lease_read, lease);
     }

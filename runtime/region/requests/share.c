@@ -104,13 +104,20 @@ static err_t check_quota(struct region_store *rs, struct quota *q, unsigned flag
                : ERR_OK;
 }
 
+/* Deletes always pass. So they add to no debt, or a large cleanup would shut out all other work for long. */
+static void charge_quota(struct quota *q, uint32_t ops, unsigned flags)
+{
+    if (flags != QUOTA_GOES_FIRST || q->rates[QUOTA_OPS].credit >= 0)
+        quota_charge(q, ops, /* seconds */ 0);
+}
+
 err_t region_admit(struct region_store *rs, uint32_t ns, uint32_t ops, unsigned flags,
                    uint32_t *backoff_ms, struct err *e)
 {
     struct quota *q = quota_of(&rs->quotas, ns);
     err_t rc = check_quota(rs, q, flags, backoff_ms, e);
     if (rc == ERR_OK)
-        quota_charge(q, ops, /* seconds */ 0);
+        charge_quota(q, ops, flags);
     else
         tally_add(&rs->tally, ns, TALLY_REFUSALS, 1);
     return rc;
@@ -133,7 +140,7 @@ err_t region_admit_write(struct region_store *rs, struct region_write *w, bool g
                              &w->error);
     for (const struct command *c = w->commands; c < w->commands + w->count && rc == ERR_OK; c++)
         if (is_charged(w, c))
-            quota_charge(quota_of(&rs->quotas, c->namespace_id), 1, /* seconds */ 0);
+            charge_quota(quota_of(&rs->quotas, c->namespace_id), /* ops */ 1, flags);
     return rc;
 }
 

@@ -327,7 +327,9 @@ static void expect_rates(struct quotas_load *q, size_t i, double per_s)
     static const enum kind harmless[] = { DELETE, GET, SCAN };
     enum kind kind = limited[i].id == TENANT ? prng_below(&q->load.prng, TIMER + 1)
                                              : harmless[prng_below(&q->load.prng, 3)];
-    expect_rate(q, i, kind == DELETE && limited[i].id == SIDE_NS_EVENTUAL ? GET : kind, per_s);
+    expect_rate(q, i, kind == DELETE && limited[i].id == SIDE_NS_EVENTUAL ? GET : kind,
+                kind == DELETE && limited[i].id != SIDE_NS_EVENTUAL ? /* no rate blocks them */ 0
+                                                                    : per_s);
 }
 
 /* Returns the factor from the rate of one store to that of the cluster. */

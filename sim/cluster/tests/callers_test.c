@@ -802,6 +802,17 @@ TEST(each_command_of_a_redis_pipeline_counts_once)
     sim_cluster_free(cluster);
 }
 
+TEST(no_debt_blocks_a_redis_delete)
+{
+    start_redis();
+    set_quota(1, /* is_full */ false);
+    quota_charge(quota_of(region_quotas(node_regions(sim_cluster_node(cluster, leader))), NS), 1000,
+                 /* seconds */ 0);
+    CHECK_CONTAINS(ask_redis("INCR c\r\n"), "-TRYAGAIN");
+    CHECK_STR(ask_redis("DEL c\r\n"), ":1\r\n");
+    sim_cluster_free(cluster);
+}
+
 TEST(full_namespace_gives_redis_oom_and_can_shrink)
 {
     start_redis();
