@@ -162,7 +162,7 @@ err_t pd_check_version_of_rules(struct pd *pd, uint32_t version, struct err *e)
         : version == PD_VERSION_COUNTS + 1
             ? "max_replicas, lowest_latency, or max_leaders or learners with labels"
         : version > PD_VERSION_COUNTS + 2
-            ? "a pattern of namespaces"
+            ? "intended, a pattern of namespaces, or any field of a quota"
             : "repair_first, max_down_ms, max_keys, learners for named areas, leaders_per_min, "
               "context.cluster, cpu_ms_per_s, a text like '64KiB', or the place of a pass";
     err_t rc = version >= PD_VERSION_COUNTS ? pd_check_version(pd, version, e) : ERR_OK;

@@ -28,6 +28,9 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     CHECK_CONTAINS(e.msg, "a rule has a field that needs cluster version 4");
     CHECK_EQ(pd_check_version_of_rules(r->pd, 5, &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "needs cluster version 5, such as max_replicas");
+    CHECK_EQ(pd_check_version_of_rules(r->pd, PD_VERSION_TENANTS, &e), ERR_UPGRADE_REQUIRED);
+    CHECK_CONTAINS(e.msg, "7, such as intended, a pattern of namespaces, or any field of a quota");
+    CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
     CHECK_EQ(r->stores[1].require_version, 0);
     /* the upgrade cannot be finalized while a store is down */
     r->stores[2].up = false;
