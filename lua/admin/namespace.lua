@@ -61,10 +61,20 @@ end
 
 local POLL_MS, POLLS_MAX = 250, 480 -- without progress
 
---- Waits until the regions of a new namespace are on the stores that the hard rules allow.
+--- Returns why hard rules cannot hold now. A namespace that is created later is not the cause of that.
+---@param cli kv.Cli
+---@return table<string, true>
+local function known_problems(cli)
+  local known = {}
+  for _, problem in ipairs(cli.call('policy.pending').problems or {}) do known[problem.text] = true end
+  return known
+end
+
+--- Waits until the regions of a new namespace are on the stores that the hard rules allow. Fails if they cannot be.
 ---@param cli kv.Cli
 ---@param id integer
-local function wait_for_rules(cli, id)
+---@param known table<string, true>  known_problems() before it was created
+local function wait_for_rules(cli, id, known)
   local fewest, polls = math.huge, 0
   local pending = cli.call('policy.pending', { namespace = id })
   while pending.waits_for do
@@ -75,6 +85,14 @@ local function wait_for_rules(cli, id)
     end
     cli.sleep(POLL_MS, 'waiting for ' .. pending.waits_for)
     pending, polls = cli.call('policy.pending', { namespace = id }), polls + 1
+  end
+  for _, problem in ipairs(pending.problems or {}) do
+    if not known[problem.text] then
+      if problem.is_broken then
+        cli.fail(cli.NO, 'the namespace was created, but its keys could reach stores that a rule forbids: %s', problem.text)
+      end
+      cli.warn('%s', problem.text)
+    end
   end
   if pending.warning then cli.warn('%s', pending.warning) end
 end
@@ -97,9 +115,10 @@ local function create(cli, given)
   if given.history and not is_txn then cli.usage '--history requires --mode txn' end
   if is_txn then mode = txn_mode(cli, given) end
   if has_buckets then mode = ('%s:%s%s'):format(mode, given.buckets or '64', SLOTS[given.slots] or '') end
+  local known = given.wait and known_problems(cli)
   if not file and not given.replicas then
     local id = cli.create_namespace(given.name, mode)
-    if given.wait then wait_for_rules(cli, id) end
+    if known then wait_for_rules(cli, id, known) end
     local history_s = is_txn and tonumber(mode:match '^%a+:%d+%+(%d+)$') or nil
     return cli.show(cli.record('id name mode history_s', { id = id, name = given.name, mode = mode:match '^[^+]*', history_s = history_s }))
   end
@@ -108,7 +127,7 @@ local function create(cli, given)
   -- The node would take an empty text for "no function", and a function cannot be added to the namespace later.
   if arguments[kind] == '' then cli.usage('%s is empty: it must return the %s function', file, kind) end
   local created = cli.call('namespace.create', arguments)
-  if given.wait then wait_for_rules(cli, created.id) end
+  if known then wait_for_rules(cli, created.id, known) end
   cli.show(created)
 end
 

@@ -88,22 +88,26 @@ end
 --- Says what must happen before rows are written. A rule that cannot hold, or was overridden by hand, is not waited for.
 ---@param answer table  the result of the request policy.rules
 ---@param namespace integer  the id of the newest namespace that gets rows
----@return { waits_for: string?, regions: integer?, warning: string? }
+---@return { waits_for: string?, regions: integer?, warning: string?, problems: { text: string, is_broken: boolean }[]? }
 local function pending(answer, namespace)
   if not answer.in_force then
     return { waits_for = 'the rules to come into force' .. (answer.held and ': ' .. answer.held or '') }
   elseif answer.namespaces and answer.namespaces < math.max(answer.namespaces_now, namespace) then
     return { waits_for = 'the rules to cover the new namespaces' }
   end
-  local regions, first, warning = 0, nil, nil
+  local regions, first, warning, problems = 0, nil, nil, {}
   for _, rule in ipairs(answer.rules) do
+    if rule.problem then
+      table.insert(problems, { text = ('rule %s cannot hold: %s'):format(rule.name, rule.problem), is_broken = rule.regions > 0 })
+    end
     if not rule.problem and rule.regions > rule.forced then
       regions, first = regions + rule.regions - rule.forced, first or rule.name
     elseif rule.regions > 0 then
       warning = warning or ('rows may reach stores that a rule forbids. Rule %s: %s'):format(rule.name, status_of(rule))
     end
   end
-  return { regions = regions, warning = warning, waits_for = first and ('rule %s to hold (regions to move: %d)'):format(first, regions) }
+  return { regions = regions, warning = warning, problems = problems[1] and problems,
+    waits_for = first and ('rule %s to hold (regions to move: %d)'):format(first, regions) }
 end
 
 ---@type kv.Verb[]

@@ -43,4 +43,9 @@ errs 'waiting for'
 holds '3 namespaces'
 run 0 "$f" -n tenant-c kv get k
 is v
+
+case_of '--wait fails if the rule cannot hold for the new member, but not for the fault of another one'
+run 1 "$f" namespace create tenant-big --replicas 2 --wait
+errs 'could reach stores that a rule forbids: rule tenants cannot hold: rules/tenants.lua:1: for tenant-big: 2 voters are needed'
+run 0 "$f" namespace create tenant-d --wait
 finish
