@@ -6,6 +6,15 @@ it('the cause of a proposal is its file, whatever the reason says', function()
   assert.same({ 'passes/mine.lua', false }, { cause('my rule of thumb', 'passes/mine.lua') })
 end)
 
+it('a replay counts the changes of a rule by its name, and those of a pass by their reason', function()
+  local changes = {
+    { ms = 0, kind = 'split', file = 'rules/eu.lua', reason = 'too large' },
+    { ms = 0, kind = 'split', file = 'passes/mine.lua', reason = 'region 7 is odd' },
+  }
+  local played = require('lib.replay.measure').total({ changes = changes, periods = {} }, 1)
+  assert.same({ ['rule eu'] = 1, ['region # is odd'] = 1 }, played.causes)
+end)
+
 describe('the cause of a proposal without a file', function()
   it('is the rules that its reason names', function()
     assert.same({ 'rule eu-2', true }, { cause 'store 3 is forbidden by rule eu-2 (may_hold)' })

@@ -131,7 +131,8 @@ function measure.total(player, ms)
   played.busiest = { mean_ops_per_s = 0, peak_ops_per_s = 0 }
   for _, change in ipairs(player.changes) do
     if change.ms > ms then break end
-    local count, cause = measure.COUNT_OF[change.kind], cause_of(change.reason, change.file)
+    local count, cause, is_rule = measure.COUNT_OF[change.kind], cause_of(change.reason, change.file)
+    cause = is_rule and cause or cause_of(change.reason) -- specs know each decision of a pass by its reason
     played[count], played.causes[cause] = played[count] + 1, (played.causes[cause] or 0) + 1
     if change.kind == 'move' and change.to then played.bytes = played.bytes + change.bytes end
   end
