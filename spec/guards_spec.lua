@@ -55,8 +55,41 @@ describe('the guard of regions', function()
   it('finds one small scope that is shredded in a large cluster', function() assert.is_true(objects(1500, 2 ^ 35, 500, 500)) end)
 end)
 
+it("a user's guard pays only for the scopes that it reads, and spoils none", function()
+  local files, now, thousands = require 'lib.guards.files', { at_ms = 0, scopes = { cluster = { bytes = 1 } } }, 0
+  for i = 1, 1000 do now.scopes['namespace ' .. i] = { bytes = i } end
+  package.loaded['guards.own'] = { doc = 'x', harm = function(before, is)
+    local scope = before.name and is.scopes[before.name] or is.scope
+    scope.bytes = -scope.bytes
+    return tostring(scope.bytes)
+  end }
+  local file = files.load({ ['guards/own.lua'] = '' }, pcall, function(f, ...) return f(...) end)[1]
+  debug.sethook(function() thousands = thousands + 1 end, '', 1000)
+  local text = files.run(file, {}, now)
+  debug.sethook()
+  assert.is_true(thousands < 2)
+  assert.same({ '-1', '-7' }, { text, (files.run(file, { name = 'namespace 7' }, now)) })
+  assert.same({ 1, 7 }, { now.scopes.cluster.bytes, now.scopes['namespace 7'].bytes })
+end)
+
+it('a short trial in a large cluster does not end on the survey of its baseline', function()
+  local function nothing() end
+  local surveyed, others = {}, { changed = nothing, complete = nothing, compare = nothing, add = nothing, of = nothing }
+  function others.take(view)
+    surveyed[#surveyed + 1] = view.now
+    return { at_ms = view.now, count = 1000 }
+  end
+  local observe = setfenv(assert(loadfile 'lua/lib/guards/observe.lua'), with(_G, { require = function() return others end }))()
+  for ms = 0, 60000, 10000 do
+    local memory = { before = { scopes = {}, places = {} }, trial = { left_ms = 70000 - ms } }
+    observe({ now = ms, trace = {} }, memory, {}, { question = { passed_ms = 10000 } })
+  end
+  assert.same({ 0, 60000 }, surveyed)
+end)
+
 describe('a trial', function()
-  local view, question, stores, harm, digest
+  local view, question, stores, harm, digest, is_blind
+  package.loaded['lib.guards.observe'] = function() return assert(not is_blind and {}, 'no scopes') end
   package.loaded['guards.made_up'] = { doc = 'x', lasting_ms = 20000,
     harm = function(before, now) return harm or now.regions > 1000 + before.regions and 'more' or nil end }
 
@@ -83,7 +116,7 @@ describe('a trial', function()
   end
 
   before_each(function()
-    stores, harm, digest = {}, nil, ''
+    stores, harm, digest, is_blind = {}, nil, '', false
     add_store()
     view = { now = 0, session_ms = 60000, pause_ms = 0, region_count = 10, trace = {},
       stores = function() return each(stores) end, regions = function() return each {} end }
@@ -101,6 +134,13 @@ describe('a trial', function()
     assert.equal(8, run(600).splits)
     assert.is_nil(run(600).splits)
     assert.is_false(run(10).report.has_passed)
+  end)
+
+  it('does not pass while the guards cannot see the scopes', function()
+    is_blind = true
+    assert.equal(0, run(100).report.trial_left_ms)
+    is_blind = false
+    assert.is_true(run(10).report.has_passed)
   end)
 
   it('asks for the rollback again if that was lost, also when the harm is over', function()

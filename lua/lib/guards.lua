@@ -277,7 +277,7 @@ return function(view, question, digest, paths, protect, isolate, checksums)
     for i in ipairs(run.guards) do rows[i] = ask_guard(i) end
     trials.excuse(memory, rows)
     if memory.earlier then follow_earlier(run, memory, rows, now) end
-    if memory.trial and view.pause_ms == 0 then trials.advance(memory, question) end
+    if memory.trial and view.pause_ms == 0 then trials.advance(memory, question, run.error ~= nil) end
   elseif memory.before.at_ms == now.at_ms and now.leaders == now.regions and now.ops_per_s > 0 then
     interview(run, memory, now) -- the reports are complete already, as in a preview: this completes `before`
   end

@@ -127,6 +127,21 @@ end
 ---@return kv.GuardFile
 local function broken(name, why) return { name = name, lasting_ms = 0, call = function() return false, why, false end } end
 
+--- Returns a copy of the facts with the guard's own `scope`. The other scopes are many, so they are copied at their first use.
+---@param all kv.Facts
+---@param scope string
+---@return kv.FactsNow
+local function copy_for(all, scope)
+  local copy = { scope = facts.copy((all.scopes or {})[scope]) }
+  for name, value in pairs(all) do
+    if name ~= 'scopes' then copy[name] = facts.copy(value) end
+  end
+  return setmetatable(copy, { __index = function(_, name)
+    if name == 'scopes' then copy.scopes = facts.copy(all.scopes) end
+    return rawget(copy, name)
+  end })
+end
+
 --- A user's file and its modules run anew each time, and get copies. So they neither fill the plans' memory, nor spoil the facts.
 ---@param isolate function
 ---@param module string
@@ -135,8 +150,7 @@ local function broken(name, why) return { name = name, lasting_ms = 0, call = fu
 ---@param now kv.FactsNow
 ---@return kv.Finding?
 local function describe_own_harm(isolate, module, scope, before, now)
-  before, now = facts.copy(before), facts.copy(now)
-  before.scope, now.scope = (before.scopes or {})[scope], (now.scopes or {})[scope]
+  before, now = copy_for(before, scope), copy_for(now, scope)
   if not now.scope and scope ~= 'cluster' then
     error(now.scopes and ("there is no %s, which its 'scope' names"):format(scope) or 'the facts of its scope are missing', 0)
   end

@@ -43,7 +43,9 @@ end
 return function(view, memory, now, given)
   local before, rules = memory.before, rules_of(view)
   local age_ms = last and view.now - last.at_ms
-  if not last or not before.scopes or age_ms < 0 or age_ms > math.min(REUSE_MAX_MS, REUSE_MS_PER_REGION * last.count) then
+  local left_ms = memory.trial and memory.trial.left_ms or 0
+  local may_pass = left_ms > 0 and left_ms <= given.question.passed_ms -- the last survey may still be that of the baseline
+  if not last or not before.scopes or may_pass or age_ms < 0 or age_ms > math.min(REUSE_MAX_MS, REUSE_MS_PER_REGION * last.count) then
     last, compared = survey.take(view, rules, given.named, given.question.usage or {}), nil
   end
   now.scopes, now.quotas = last.scopes, view.trace.quotas or {}

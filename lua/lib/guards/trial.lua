@@ -53,12 +53,13 @@ function trial.excuse(memory, rows)
   end
 end
 
---- Counts the time of a trial. It has overtime while a guard suspects harm, the ration may hide some, or a rollback is due.
+--- Counts the time of a trial. It has overtime while a guard suspects harm, some may be hidden, or a rollback is due.
 ---@param memory kv.GuardMemory
 ---@param question kv.GuardQuestion
-function trial.advance(memory, question)
+---@param lacks_facts boolean  the guards could not see the scopes
+function trial.advance(memory, question, lacks_facts)
   local running, passed_ms = assert(memory.trial), math.min(question.passed_ms, PASSED_MAX_MS)
-  local is_open = next(memory.since) or next(memory.found) or question.has_held_splits
+  local is_open = next(memory.since) or next(memory.found) or question.has_held_splits or lacks_facts
   running.left_ms = running.left_ms - passed_ms
   if running.inherited then running.inherited.grace_ms = running.inherited.grace_ms - passed_ms end
   if running.left_ms <= (is_open and -OVERTIME_MS or 0) then memory.trial, memory.has_passed = nil, not is_open end
