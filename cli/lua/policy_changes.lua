@@ -107,8 +107,8 @@ local function trial_of(given) return given.trial and cli.duration('trial', TRIA
 local function announce_trial(given, number)
   if not given.trial then return end
   cli.note(('It is on trial for %s, also after this command: see `flotilla policy guards`\n'):format(given.trial))
-  local baseline = (cli.ask('policy.revision', { revision = number }) or {}).back
-  if baseline and baseline < number - 1 then
+  local baseline = (cli.ask('policy.revision', { revision = number }) or {}).baseline
+  if baseline then
     cli.note(('It continues the trial of revision %d, and lasts at least as long. If it fails, revision %d is restored.\n')
       :format(number - 1, baseline))
   end
@@ -269,10 +269,13 @@ function changes.rollback(given)
   confirm_survival(given, outcome_of(arguments), 'Roll back on %s?', 'rolled back')
   if given.folders then
     confirm_end_of_trial(given, 'rolled back', 'leave out --folders to undo what is on trial')
-  elseif not given.to and not old.restores and old.back and old.back < old.revision - 1 then
-    cli.warn('revision %d was still on trial when it was replaced, so this restores revision %d; --to %d would keep its change',
-      old.revision - 1, old.back, old.revision - 1)
-    if cli.is_interactive() and not given.yes then history.ask(('Restore revision %d?'):format(old.back), 'nothing was rolled back') end
+  elseif not given.to and old.baseline and old.is_on_trial then
+    cli.warn('the trial began before revision %d, so this restores its baseline, revision %d; --to %d undoes only the last change',
+      old.revision, old.baseline, old.back)
+    if cli.is_interactive() and not given.yes then history.ask(('Restore revision %d?'):format(old.baseline), 'nothing was rolled back') end
+  elseif not given.to and old.baseline then
+    cli.warn('this restores revision %d, which never passed its trial; `flotilla policy rollback --to %d` restores the last accepted one',
+      old.back, old.baseline)
   end
   commit(given, given.folders and 'policy.push' or 'policy.rollback', arguments)
 end

@@ -106,8 +106,8 @@ ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o js
         { name = 'folders', doc = "return to the scripts in the nodes' lua_dir" }, unpack(SURVIVAL_OPTIONS),
       },
       detail = [[
-Restores scripts and parameters, as a new revision. Each further rollback goes one more change back. A revision that was
-still on trial when it was replaced is skipped, unless --to names it.
+Restores scripts and parameters, as a new revision. Each further rollback goes one more change back. During a trial,
+it restores the last accepted revision.
 ]],
       examples = { 'flotilla policy rollback', 'flotilla policy rollback --to 7', 'flotilla policy rollback --folders' },
     },

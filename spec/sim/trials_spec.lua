@@ -84,20 +84,32 @@ describe('a trial that continues another one', function()
   end)
 end)
 
-it('no rollback lands on a revision that was still on trial, unless it names that', function()
+it('a rollback by hand restores the baseline during a trial, and else undoes one change', function()
+  push(HARMLESS, 600000)
+  set(0.3, 600000)
+  c:admin 'policy.rollback'
+  assert.equal('rollback to 0', last_change())
+  push(HARMLESS, 600000)
+  set(0.3, 600000)
+  set(0.4)
+  for _, number in ipairs { 5, 4, 3 } do
+    c:admin 'policy.rollback'
+    assert.equal('rollback to ' .. number, last_change())
+  end
+end)
+
+it('no automatic rollback lands on a revision that was still on trial', function()
   push(HARMLESS, 600000)
   set(0.3) -- ends the trial
   assert.is_nil(c:admin('policy.revision').is_on_trial)
   c:admin 'policy.rollback'
-  assert.equal('rollback to 0', last_change())
-  c:admin('policy.rollback', { to = 1 })
   set(0.3, 600000)
   assert.is_true(c:admin('policy.revision').is_on_trial)
   c:admin('policy.push', { files = { { name = 'passes/p.lua', text = [[
     return { after = 'splits', run = function(round) assert(round.view.region_count ~= 5, 'oops') end }]] } }, params = {} })
   while #c:regions() < 5 do c:split('user' .. #c:regions()) end
-  wait_for(last_change, '^rollback to 4', 60)
-  assert.matches('revision 6 kept failing', trial_status())
+  wait_for(last_change, '^rollback to 3', 60)
+  assert.matches('revision 5 kept failing', trial_status())
   c:decisions() -- so c:close() accepts their failures
 end)
 

@@ -41,6 +41,10 @@ node_kill
 node_start || die 'the node did not start again'
 until_says '30 min left; a rollback restores revision 1' "$f" policy guards
 
+case_of 'a rollback during a trial goes to the baseline'
+run 1 answer n "$f" policy rollback --no-preview
+errs 'this restores its baseline, revision 1; --to 2 undoes only the last change'
+
 case_of 'a terminal asks before a trial ends'
 run 1 answer n "$f" policy set load.tolerance 0.5
 errs 'revision 3 is still on trial'
@@ -50,11 +54,11 @@ errs 'add --trial 30m'
 run 0 answer y "$f" policy set load.tolerance 0.5
 says 'Revision 4'
 
-case_of 'a rollback skips what was on trial'
-run 1 answer n "$f" policy rollback --no-preview
-errs 'revision 3 was still on trial when it was replaced, so this restores revision 1; --to 3 would keep its change'
-run 0 "$f" policy rollback --no-preview
-says 'rollback to 1'
+case_of 'after the trial, a rollback undoes one change'
+run 0 answer n "$f" policy rollback --no-preview
+says 'rollback to 3'
+errs 'revision 3, which never passed its trial'
+errs 'rollback --to 1'
 
 case_of 'a pipe is not asked'
 run 0 "$f" policy push "$tmp/policy" --no-preview --trial 30m

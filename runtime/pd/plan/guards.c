@@ -103,7 +103,7 @@ const struct value *pd_guards_question(struct pd *pd)
     value_set_u64(question, "stamp", pd_revision_stamp(revision));
     value_set_bool(question, "is_pushed", value_get(revision, "digest") != NULL);
     value_set_number(question, "trial_ms", value_get_number(revision, "trial_ms", 0));
-    value_set_number(question, "baseline", value_get_number(revision, "back", 0));
+    value_set_number(question, "baseline", (double)pd_revision_baseline(revision));
     value_set_number(question, "passed_ms", (double)passed / (double)MS);
     value_set_u64(question, "next_id", pd->ids.next);
     value_set_bool(question, "has_held_splits", g->has_held_splits);
@@ -164,16 +164,30 @@ static bool are_guards_unsaved(const struct pd *pd)
     return pd->guards.unsaved;
 }
 
+static bool pack_within(const struct value *v, size_t room, struct buf *row)
+{
+    row->len = 0;
+    return value_pack(v, row) == ERR_OK && row->len <= room;
+}
+
 static void save_guards(struct pd *pd, struct pd_rows *rows)
 {
+    struct value memory = { 0 };
     struct buf row = { 0 };
     size_t room = pd->system.batch_bytes_max / 4; /* the write has other rows too */
     room = room > 0 && room < ROW_BYTES_MAX ? room : ROW_BYTES_MAX;
     if (rows->bytes > room)
         return; /* the next write takes it */
-    if (value_pack(&pd->guards.question.items[MEMORY], &row) == ERR_OK && row.len <= room)
+    value_put_copy(&memory, &pd->guards.question.items[MEMORY]);
+    bool fits = pack_within(&memory, room, &row);
+    if (!fits && value_get(&memory, "earlier") != NULL) { /* only alerts need that part */
+        value_put_nil(value_set(&memory, "earlier"));
+        fits = pack_within(&memory, room, &row);
+    }
+    if (fits)
         pd_rows_put(rows, pd_guards_record.row, /* id */ 0, buf_bytes(&row));
     pd->guards.unsaved = false;
+    value_put_nil(&memory);
     buf_free(&row);
 }
 

@@ -94,9 +94,8 @@ static uint64_t row_id(const struct value *revision)
 /* Returns the index of the revision that a full history drops for `next`: the oldest, unless that is its baseline. */
 static size_t to_drop(const struct pd_history *h, const struct value *next)
 {
-    return h->app == PD_POLICY && pd_revision_number(h->items[0]) == value_get_u64(next, "back", 0)
-               ? 1
-               : 0;
+    return h->app == PD_POLICY && pd_revision_number(h->items[0]) == pd_revision_baseline(next) ? 1
+                                                                                                : 0;
 }
 
 /* Takes over a durable revision, which is in force from now on. */

@@ -25,6 +25,11 @@ uint64_t pd_revision_since(const struct value *revision)
     return value_get_u64(revision, "since", 0);
 }
 
+uint64_t pd_revision_baseline(const struct value *revision)
+{
+    return value_get_u64(revision, "baseline", value_get_u64(revision, "back", 0));
+}
+
 uint32_t pd_revision_app(const struct value *revision)
 {
     return (uint32_t)value_get_u64(revision, "app", PD_POLICY);
@@ -173,8 +178,8 @@ static struct value *new_draft(struct pd *pd, uint32_t app, const char *action,
         value_set_u64(draft, "app", app);
     value_set_number(draft, "revision", in_force + 1);
     value_set_number(draft, "back", in_force);
-    if (app == PD_POLICY && pd_guards_is_on_trial(pd))
-        copy_field(draft, last, "back");
+    if (app == PD_POLICY && strcmp(action, "rollback") != 0 && pd_guards_is_on_trial(pd))
+        value_set_number(draft, "baseline", (double)pd_revision_baseline(last));
     value_set_u64(draft, "stamp", pd->system.stamp(pd->system.self));
     value_set_number(draft, "at_ms", (double)pd_now_ms(pd));
     value_set_text(draft, "action", action);
@@ -193,6 +198,7 @@ static err_t restore(const struct pd *pd, struct value *draft, uint64_t number,
     if (change == NULL) {
         value_set_number(draft, "restores", (double)number);
         copy_field(draft, &old, "back");
+        copy_field(draft, &old, "baseline");
     }
     value_put_nil(&old);
     return rc;
@@ -215,7 +221,10 @@ err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
     const struct value *in_force =
         pd_is_leader(pd) ? pd_history_last(pd_history_of(pd, app)) : NULL;
     uint64_t number = pd_revision_number(in_force),
-             to = value_get_u64(arguments, "to", value_get_u64(in_force, "back", UINT64_MAX));
+             back = app == PD_POLICY && in_force != NULL && pd_guards_is_on_trial(pd)
+                        ? pd_revision_baseline(in_force)
+                        : value_get_u64(in_force, "back", UINT64_MAX),
+             to = value_get_u64(arguments, "to", back);
     err_t rc = check_base(pd, app, value_get_u64(arguments, "base", number), e);
     if (rc != ERR_OK)
         return rc;
@@ -397,7 +406,7 @@ static void roll_back(struct pd *pd, struct bytes why, bool by_guard)
     char text[PD_REVISION_MESSAGE_MAX];
     const struct value *failed = pd_revisions_in_force(pd);
     const struct value *replicas = value_get(value_get(failed, "params"), "repair.replicas");
-    uint64_t back = value_get_u64(failed, "back", 0);
+    uint64_t back = pd_revision_baseline(failed);
     struct value *draft = new_draft(pd, PD_POLICY, "rollback", NULL),
                  *change = value_new(VALUE_MAP);
     struct err e = { 0 };

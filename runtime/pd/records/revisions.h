@@ -7,8 +7,8 @@
  *   revision      its number, from 1. Revision 0 has no row: the nodes' own folders and parameters
  *   stamp         identifies it, also if a recovery has lost revisions and their numbers are used again
  *   at_ms, who, message, action ("push", "set" or "rollback"), is_automatic, restores (a number)
- *   back          the revision that a rollback from this one restores: the last one before it that was not on trial
- *                 when it was replaced. For a revision on trial this is its baseline
+ *   back          the revision that a person's rollback from this one restores, unless it is on trial
+ *   baseline      only if `back` was replaced on trial: the last accepted revision, which other rollbacks restore
  *   trial_ms      for so long a guard may roll it back (plan/guards.c); that rollback has `by_guard`
  *   params        "script.name" -> value
  *   sets, unsets  the name of the parameter that it has changed; value: the new one, if that is short
@@ -27,7 +27,7 @@
  * 3. A plan counts only if it was made with the revision in force.
  * 4. After an automatic rollback the hard rules stay in force, and no other one follows. A guard may undo `may_lead`.
  * 5. An automatic rollback restores only a revision that does better on the cluster as it is now.
- * 6. The history of the policy keeps the `back` of the revision in force, however old that is. */
+ * 6. The history of the policy keeps the baseline of the revision in force, however old that is. */
 #pragma once
 
 #include "base/value.h"
@@ -82,6 +82,7 @@ void pd_revisions_drop(struct pd *pd, uint32_t app);
 uint64_t pd_revision_number(const struct value *revision);
 uint64_t pd_revision_stamp(const struct value *revision);
 uint64_t pd_revision_since(const struct value *revision);
+uint64_t pd_revision_baseline(const struct value *revision);
 uint32_t pd_revision_app(const struct value *revision);
 /* Replaces the values in `checks` for which the revision has parameters. */
 void pd_revision_checks(const struct value *revision, struct pd_repair_config *checks);

@@ -3,6 +3,7 @@
 
 #include "pd/revisions.h"
 #include "pd/version.h"
+#include "pd_int.h"
 
 /* Frees `arguments`. */
 static void change_app(struct fixture *f, uint32_t app, const char *action, struct value *arguments)
@@ -151,6 +152,22 @@ TEST(a_baseline_outlasts_more_trials_than_the_history_keeps)
     CHECK_EQ(value_get_u64(&restored, "files", 1), 0);
     CHECK_EQ(pd_revisions_get(f->pd, PD_POLICY, 1, &restored, &e), ERR_NOT_FOUND);
     value_put_nil(&restored);
+    fixture_free(f);
+}
+
+TEST(a_trial_is_saved_without_earlier_harm_that_does_not_fit)
+{
+    static const uint8_t large[100 << 10];
+    struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 3);
+    struct value *verdict = value_new(VALUE_MAP), *memory = value_set(verdict, "memory");
+    fixture_run(f, 3 * SECOND);
+    value_put_map(memory);
+    value_put_bytes(value_set(memory, "before"), bytes_from(large, sizeof large));
+    value_put_bytes(value_set(memory, "earlier"), bytes_from(large, sizeof large));
+    pd_guards_obey(f->pd, verdict);
+    fixture_run(f, SECOND);
+    CHECK_EQ(count_rows(f, "!pd|guards"), 1);
+    value_free(verdict);
     fixture_free(f);
 }
 

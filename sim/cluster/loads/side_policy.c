@@ -92,7 +92,7 @@ static bool has_change(const struct pd *pd, const struct change *x)
 /* Returns what is wrong with a revision, given the one that it has replaced; NULL: nothing. */
 static const char *find_mistake(const struct value *r, const struct value *old)
 {
-    uint64_t back = value_get_u64(r, "back", 0), old_back = value_get_u64(old, "back", 0);
+    uint64_t back = pd_revision_baseline(r), old_back = pd_revision_baseline(old);
     double trial_ms = value_get_number(old, "trial_ms", 0);
     double lasted_ms = value_get_number(r, "at_ms", 0) - value_get_number(old, "at_ms", 0);
     if (value_get(r, "by_guard") != NULL)
@@ -120,7 +120,7 @@ static void check_rollbacks(struct side_load *load, const struct pd *pd)
             side_fail(load, "revision %" PRIu64 " %s", pd_revision_number(r), mistake);
     }
     if (value_get_bool(&history, "is_on_trial", false) &&
-        pd_revisions_get(pd, PD_POLICY, value_get_u64(all->items, "back", 0), &baseline,
+        pd_revisions_get(pd, PD_POLICY, pd_revision_baseline(all->items), &baseline,
                          &(struct err){ 0 }) != ERR_OK)
         side_fail(load, "the baseline of the trial is lost");
     value_put_nil(&baseline);
