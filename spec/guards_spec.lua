@@ -105,11 +105,11 @@ describe('a trial', function()
   end
 
   --- Returns the last verdict.
-  local function run(seconds)
+  local function run(seconds, checksums)
     local verdict
     for _ = 1, seconds / 10 do
       view.now, view.session_ms = view.now + 10000, view.session_ms + 10000
-      verdict = judge(view, question, digest, { ['guards/made_up.lua'] = false }, pcall, function(f, ...) return f(...) end)
+      verdict = judge(view, question, digest, { ['guards/made_up.lua'] = false }, pcall, function(f, ...) return f(...) end, checksums)
       question.memory, question.passed_ms = verdict.memory, 10000
     end
     return verdict
@@ -189,6 +189,21 @@ describe('a trial', function()
     view.region_count = 2000
     revise(60000, 2)
     assert.is_true(run(80).report.has_passed)
+  end)
+
+  it('saves the names of the files once, and only of those that can be part of a policy', function()
+    local checksums = { parameters = 1, ['rules/a.lua'] = 1 }
+    for i = 1, 120 do checksums[('redis/%d.lua'):format(i)] = i end
+    local memory = run(10, checksums).memory
+    assert.same({ parameters = 1, ['rules/a.lua'] = 1 }, memory.before.settings.checksums)
+    assert.is_nil(memory.settings)
+    for revision = 2, 3 do
+      checksums['rules/a.lua'] = revision
+      revise(0, revision - 1)
+      memory = run(10, checksums).memory
+      assert.equal(revision - 1, memory.before.settings.checksums['rules/a.lua'])
+      assert.same({ ['rules/a.lua'] = 'edited' }, require('lib.guards.baseline').changed(memory.before.settings, checksums))
+    end
   end)
 
   it('is not begun again by a reload of the folders', function()

@@ -45,7 +45,7 @@ local STRICT = { leaders = true, movement = true, regions = true, traffic = true
 ---@field found table<string, string>  guard -> the first harm of this policy that has lasted
 ---@field advice? table<string, string>  guard -> how to declare that harm as intended
 ---@field unmet? table<string, number>  guard -> since when it returns an unmet goal. That outlasts a policy
----@field settings? kv.Settings  of this policy
+---@field settings? kv.Settings  of this policy; nil: the same as those of `before`
 ---@field earlier? kv.EarlierHarm
 ---@field trial? kv.GuardTrial
 ---@field has_passed? boolean
@@ -208,7 +208,7 @@ local function follow_earlier(run, memory, rows, now)
   local kept = assert(memory.earlier)
   causes.forget(kept.tally, now)
   causes.count(kept.tally, run.observation.question.changes, now)
-  kept.before.settings = kept.before.settings or memory.settings
+  kept.before.settings = kept.before.settings or memory.settings or memory.before.settings
   earlier.report(memory, rows, interview(run, kept, now), now.at_ms)
 end
 
@@ -218,8 +218,10 @@ end
 ---@param old? kv.GuardMemory
 local function note_settings(run, memory, old)
   local ok, settings = run.protect(function() return require('lib.guards.baseline').settings(run.view, run.observation.checksums) end)
-  memory.before.settings = memory.before.settings or old and old.settings or ok and settings or nil
-  memory.settings, memory.unmet = ok and settings or nil, memory.unmet or old and old.unmet
+  local before = memory.before
+  before.settings = before.settings or old and (old.settings or old.before.settings) or ok and settings or nil
+  memory.settings = ok and not facts.is_equal(settings, before.settings) and settings or nil
+  memory.unmet = memory.unmet or old and old.unmet
 end
 
 ---@param row kv.GuardRow

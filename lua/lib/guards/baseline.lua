@@ -19,6 +19,9 @@ local LATER_SCOPES_MAX = 16 -- for the quotas of a revision that continues a tri
 ---@field max_ops number
 ---@field max_down_ms number
 
+-- A copy of all shipped scripts has about a hundred files in these folders. None is part of a policy, so they are only summed.
+local UNNAMED = { app = true, eventual = true, redis = true }
+
 ---@param view kv.View
 ---@param checksums table<string, number>
 ---@return kv.Settings
@@ -27,9 +30,8 @@ function baseline.settings(view, checksums)
   local settings = { checksums = {}, max_down_ms = view.max_down_ms,
     max_bytes = params.max_bytes or math.huge, max_ops = params.max_ops or math.huge }
   for file, checksum in pairs(checksums) do
-    count = count + 1
-    if count <= FILES_MAX or file == 'parameters' then
-      settings.checksums[file] = checksum
+    if count < FILES_MAX and not UNNAMED[file:match '^[^/]*'] or file == 'parameters' then
+      settings.checksums[file], count = checksum, count + 1
     else
       settings.rest = (settings.rest or 0) + checksum
     end

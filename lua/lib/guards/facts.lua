@@ -56,6 +56,20 @@ function facts.copy(value)
   return copy
 end
 
+---@param a any
+---@param b any
+---@return boolean
+function facts.is_equal(a, b)
+  if type(a) ~= 'table' or type(b) ~= 'table' then return a == b end
+  for key, item in pairs(a) do
+    if not facts.is_equal(item, b[key]) then return false end
+  end
+  for key in pairs(b) do
+    if a[key] == nil then return false end
+  end
+  return true
+end
+
 --- Returns a copy with the stores that have the most leaders or load.
 ---@param all kv.Facts
 ---@return kv.Facts
