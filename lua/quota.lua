@@ -36,7 +36,6 @@ local REFUSING_MS = 10000 -- a rate counts as reached for this long after a stor
 ---@field throttle kv.Limits   of `flotilla namespace limit`
 ---@field size kv.Size
 ---@field was_full boolean     in the table that is in force
----@field is_blind? boolean    the function for its bytes fails, and its last result is not known
 ---@field usage kv.Usage[]     of the stores that had requests
 
 ---@class kv.Usage of one namespace on one store, in its last heartbeat
@@ -71,7 +70,7 @@ end
 ---@return boolean
 local function is_full(tenant, params)
   local limit, size = tenant.limits.bytes, tenant.size
-  if not limit then return tenant.was_full and tenant.is_blind == true end
+  if not limit then return false end
   if size.bytes >= limit then return true end
   return tenant.was_full and size.most >= params.resume * limit
 end

@@ -236,6 +236,21 @@ describe('a function', function()
       assert.is_nil(c.report.error)
     end)
   end
+
+  for event, happen in pairs { ['a reload'] = function(c) c:push(c.texts) end, ['an election'] = tenants.elect } do
+    it('for bytes that fails still fills and frees its namespace after ' .. event, function()
+      local c, seen = shop 'bytes = function(view) assert(view.cluster.available_bytes > 0) return 1000 end', {}
+      for i, bytes in ipairs { 1000, 960, 0 } do
+        c.available_bytes = 1 -- for the check of the folder
+        happen(c)
+        c.available_bytes, c.measured, c.namespaces.shop.bytes = 0, true, bytes
+        c:run(15)
+        says('assertion failed', c.report.error)
+        seen[i] = { c:row('shop').bytes, c:in_force('shop').is_full == true }
+      end
+      assert.same({ { 1000, true }, { 1000, true }, { 1000, false } }, seen)
+    end)
+  end
 end)
 
 describe('alerts', function()

@@ -24,7 +24,7 @@ local UNHEARD_MS = 10000 -- a new PD leader waits at most this long for the firs
 local NO_SIZE = { bytes = 0, most = math.huge, leaders = {}, boundaries = {} }
 
 ---@class kv.QuotaTable
----@field namespaces? { id: integer, name: string, is_full: boolean?, weight: number?, ops_per_s: number?, cores: number? }[]
+---@field namespaces? (kv.Limits|{ id: integer, name: string, is_full: boolean? })[]
 ---@field users? { name: string, connections: integer, file: string }[]
 
 ---@class kv.QuotaQuestion
@@ -38,7 +38,6 @@ local NO_SIZE = { bytes = 0, most = math.huge, leaders = {}, boundaries = {} }
 ---@field sources kv.Sources
 ---@field limits kv.Limits
 ---@field size kv.Size
----@field is_blind? boolean
 ---@field shared_ms? number  since when it shares a region with other namespaces
 
 ---@class kv.QuotaSurvey
@@ -103,8 +102,8 @@ local function survey_namespace(view, calls, name, id, sources, in_force)
   local last = survey and survey.namespaces[id]
   local size, old = sizes.of(view, id), last and last.limits or in_force
   local bytes = math.max(size.bytes, math.min(size.most, decisions[id] and decisions[id].used.bytes or 0))
-  local values, failed = limits.of(calls, sources, { name = name, id = id, bytes = bytes }, old)
-  return { name = name, sources = sources, limits = values, size = size, is_blind = failed.bytes,
+  local values = limits.of(calls, sources, { name = name, id = id, bytes = bytes }, old)
+  return { name = name, sources = sources, limits = values, size = size,
     shared_ms = size.boundaries[1] and (last and last.shared_ms or view.now) }
 end
 
@@ -172,7 +171,7 @@ local function tenants_of(view, question)
     known = known or (saved or throttles[id]) and { limits = saved or {}, size = NO_SIZE }
     if known then
       table.insert(tenants, { id = id, name = name, limits = known.limits, throttle = throttles[id] or {}, size = known.size,
-        was_full = (in_force[id] or {}).is_full == true, is_blind = known.is_blind, usage = {} })
+        was_full = (in_force[id] or {}).is_full == true, usage = {} })
     end
   end
   local of_id = by('id', tenants)

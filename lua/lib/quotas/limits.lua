@@ -98,17 +98,15 @@ end
 ---@param subject table  the second argument of functions
 ---@param last kv.Limits
 ---@return kv.Limits
----@return table<string, true> failed  by field
 function limits.of(calls, sources, subject, last)
-  local values, failed = {}, {}
+  local values = {}
   for field, quota in pairs(sources) do
     local value, old = value_of(calls, quota, field, subject), last[field]
     local is_drift = value and old and type(quota.limits[field]) == 'function' and math.abs(value - old) <= TOLERANCE * old
-    if not value then failed[field] = true end
     if not value or is_drift then value = old end
     values[field] = value and value < UNLIMITED and value or nil
   end
-  return values, failed
+  return values
 end
 
 return limits

@@ -26,6 +26,7 @@ end
 -- ---- For the stores -----------------------------------------------------------------------------------------------
 
 --- Returns the table that the stores save. It has only the limits of the files: stores apply and end a throttle themselves.
+--- They do not read `bytes`. It is the last result of a function that fails after a reload, or on another PD leader.
 ---@param survey kv.QuotaSurvey
 ---@param tenants kv.Tenant[]
 ---@param decisions table<integer, kv.QuotaDecision>
@@ -35,7 +36,7 @@ function output.table(survey, tenants, decisions)
   for _, tenant in ipairs(tenants) do
     local known, is_full, limits = survey.namespaces[tenant.id], decisions[tenant.id].is_full, tenant.limits
     namespaces[#namespaces + 1] = known and { id = tenant.id, name = shown(output.file_of(known.sources, is_full)),
-      weight = limits.weight, is_full = is_full or nil, ops_per_s = limits.ops_per_s, cores = limits.cores }
+      bytes = limits.bytes, weight = limits.weight, is_full = is_full or nil, ops_per_s = limits.ops_per_s, cores = limits.cores }
   end
   for _, row in ipairs(survey.users) do
     users[#users + 1] = row.connections and { name = row.user, connections = row.connections, file = shown(row.file) }
