@@ -30,6 +30,19 @@ describe('a quota', function()
     c:put('a', '1', 'shop')
   end)
 
+  it('still makes a namespace full, and frees it, while the table of limits overflows', function()
+    start "bytes = '100KiB'"
+    c:script('quotas/users_of_the_reporting_and_billing_departments.lua', [[
+      local list = {}
+      for i = 1, 600 do list[i] = { user = ('u'):rep(60) .. i, connections = 1 } end
+      return list]])
+    c:wait(function() return (c:quotas().error or ''):find 'the table of quotas has' end, 30, 'the table overflows')
+    c:load { namespace = 'shop', prefix = 'big', keys = 2, bytes = 60000, seconds = 1 }
+    c:wait(function() return not pcall(c.put, c, 'a', '1', 'shop') end, 20, 'shop refuses writes')
+    c:delete('big000001', 'shop')
+    c:wait(function() return (pcall(c.put, c, 'a', '1', 'shop')) end, 30, 'shop takes writes')
+  end)
+
   it('holds a rate while the leader moves', function()
     start 'ops_per_s = 100'
     local load = c:load { namespace = 'shop', rate = 300, seconds = math.huge, background = true }

@@ -1,5 +1,6 @@
 #include "pd/quotas.h"
 
+#include "base/map.h"
 #include "base/must.h"
 #include "base/quota.h"
 #include "codec.h"
@@ -96,6 +97,31 @@ void pd_quotas_throttles(const struct pd *pd, struct value *ret)
             value_put_copy(value_add(ret), &rows->items[i]);
 }
 
+/* Updates `is_full` of the rows in force, which adds at most a few bytes to each. */
+static err_t replace_only_full(struct pd *pd, const struct value *table,
+                               const struct value *throttles, struct err *e)
+{
+    const struct value *new_rows = pd_quotas_rows(table, "namespaces"),
+                       *old_rows = pd_quotas_rows(&pd->quotas.lists, "namespaces");
+    struct map full = { 0 };
+    struct value next = { .kind = VALUE_MAP };
+    for (size_t i = 0; i < new_rows->count; i++)
+        if (value_get_bool(&new_rows->items[i], "is_full", false))
+            must(map_put_u64(&full, value_get_u64(&new_rows->items[i], "id", 0), pd, NULL));
+    value_put_copy(value_set(&next, "users"), pd_quotas_rows(&pd->quotas.lists, "users"));
+    struct value *rows = value_set(&next, "namespaces");
+    value_put_copy(rows, old_rows);
+    for (size_t i = 0; i < rows->count; i++) {
+        bool is_full = map_get_u64(&full, value_get_u64(&rows->items[i], "id", 0)) != NULL;
+        if (is_full != value_get_bool(&rows->items[i], "is_full", false))
+            value_set_bool(&rows->items[i], "is_full", is_full);
+    }
+    err_t rc = replace(pd, &next, throttles, e);
+    value_put_nil(&next);
+    map_free(&full);
+    return rc;
+}
+
 err_t pd_quotas_set(struct pd *pd, const struct value *table, struct err *e)
 {
     struct buf packed = { 0 };
@@ -104,12 +130,13 @@ err_t pd_quotas_set(struct pd *pd, const struct value *table, struct err *e)
     room = room > 0 && room < TABLE_BYTES_MAX ? room : TABLE_BYTES_MAX;
     must(value_pack(table, &packed));
     pd_quotas_throttles(pd, &throttles);
-    err_t rc = packed.len <= room
-                   ? replace(pd, table, &throttles, e)
-                   : err_set(e, ERR_TOO_LARGE,
-                             "the table of quotas has %zu bytes, and may have %zu: limit fewer "
-                             "namespaces, or give the files shorter names",
-                             packed.len, room);
+    err_t rc = packed.len <= room ? replace(pd, table, &throttles, e)
+                                  : replace_only_full(pd, table, &throttles, e);
+    if (rc == ERR_OK && packed.len > room)
+        rc = err_set(e, ERR_TOO_LARGE,
+                     "the table of quotas has %zu bytes, and may have %zu: limit fewer "
+                     "users or namespaces, or give the files shorter names",
+                     packed.len, room);
     value_put_nil(&throttles);
     buf_free(&packed);
     return rc;

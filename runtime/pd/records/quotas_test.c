@@ -1,7 +1,9 @@
 /* The table of quotas: what the PD leader accepts, and that every node has it, whichever store leads. */
 #include "testing/fixture.inc"
 
+#include "base/quota.h"
 #include "pd/quotas.h"
+#include "storage/namespaces.h"
 
 static struct err e;
 
@@ -79,6 +81,47 @@ TEST(an_invalid_table_leaves_the_last_one_in_force)
     CHECK_EQ(pd_quotas_set(f->pd, &large, &e), ERR_TOO_LARGE);
     value_put_nil(&large);
     check_counts(f, 2, 0);
+    fixture_free(f);
+}
+
+static void add_longest_rows(struct value *rows, unsigned count, bool are_users)
+{
+    char file[QUOTA_NAME_MAX + 1] = "";
+    memset(file, 'f', QUOTA_NAME_MAX);
+    for (unsigned i = 0; i < count; i++) {
+        struct value *row = value_add_map(rows);
+        value_set_text(row, are_users ? "file" : "name", file);
+        if (are_users) {
+            value_set_text(row, "name", file + QUOTA_NAME_MAX - 64);
+            value_set_number(row, "connections", 1e14);
+            continue;
+        }
+        value_set_number(row, "id", NAMESPACES_EVER_MAX - i);
+        value_set_bool(row, "is_full", true);
+        const char *const limits[] = { "bytes", "weight", "ops_per_s", "cores" };
+        for (size_t k = 0; k < sizeof limits / sizeof *limits; k++)
+            value_set_number(row, limits[k], 1.1);
+    }
+}
+
+TEST(all_namespaces_fit_and_a_table_that_is_too_large_still_frees_them)
+{
+    struct fixture *f = start();
+    struct value table = { .kind = VALUE_MAP };
+    add_longest_rows(value_set_list(&table, "namespaces"), NAMESPACES_MAX, /* are_users */ false);
+    add_longest_rows(value_set_list(&table, "users"), 100, /* are_users */ true);
+    CHECK_OK(pd_quotas_set(f->pd, &table, &e), e);
+    add_longest_rows(&table.items[1], 300, /* are_users */ true);
+    value_set_bool(&table.items[0].items[1], "is_full", false);
+    CHECK_EQ(pd_quotas_set(f->pd, &table, &e), ERR_TOO_LARGE);
+    value_put_nil(&table);
+    fixture_run(f, 2 * SECOND);
+    const struct value *lists = &f->stores[0].metadata.quotas.lists,
+                       *rows = pd_quotas_rows(lists, "namespaces");
+    check_counts(f, NAMESPACES_MAX, 0);
+    CHECK_EQ(pd_quotas_rows(lists, "users")->count, 100);
+    for (size_t i = 0; i < rows->count; i++)
+        CHECK_EQ(value_get_bool(&rows->items[i], "is_full", false), i != 1);
     fixture_free(f);
 }
 
