@@ -3,7 +3,8 @@ local verbs = {}
 for _, verb in ipairs(require 'lib.verbs.quotas') do verbs[verb.name] = verb end
 
 local function list(report, namespace)
-  return verbs['quota.list'].run({ namespace = namespace }, { call = function() return { quotas = report } end })
+  local answers = { ['policy.rules'] = { quotas = report }, ['namespace.list'] = { { id = 2 }, { id = 3 } } }
+  return verbs['quota.list'].run({ namespace = namespace }, { call = function(request) return answers[request] end })
 end
 
 describe('quota list', function()
@@ -27,10 +28,11 @@ describe('quota list', function()
     assert.same({ 'ok', 'near', 'limited' }, states(quotas.users))
   end)
 
-  it('shows a throttle that the report does not have yet, and leaves out one that has ended', function()
+  it('shows a throttle that the report does not have yet, and leaves out those that have ended', function()
     local rows = list {
       namespaces = { { namespace = 'ended', ops_per_s = 5 }, { namespace = 'shop', file = 'f', ops_per_s = 50, cores = 2 } },
-      throttles = { { namespace = 'shop', ops_per_s = 70, cores = 1 }, { namespace = 'new', weight = 0.1 } },
+      throttles = { { id = 2, namespace = 'shop', ops_per_s = 70, cores = 1 }, { id = 3, namespace = 'new', weight = 0.1 },
+        { id = 4, namespace = 'dropped', cores = 1 } },
     }.namespaces
     assert.same({ 2, 'new', 0.1 }, { #rows, rows[1].namespace, rows[1].weight })
     assert.same({ 50, 1, 1 }, { rows[2].ops_per_s, rows[2].cores, rows[2].weight })

@@ -12,6 +12,7 @@ local RAW_COLUMNS = { 'namespace', 'state', 'used_bytes', 'bytes', 'used_ops_per
   'refused_per_s', 'file' }
 
 ---@class kv.Throttle what `flotilla namespace limit` has set
+---@field id integer
 ---@field namespace string
 ---@field ops_per_s? number
 ---@field cores? number
@@ -34,13 +35,25 @@ local function state_of(row, warn)
   return 'ok'
 end
 
+--- Leaves out the throttles of dropped namespaces, whose names others may have by now.
+---@param throttles kv.Throttle[]
+---@param host kv.Host
+---@return kv.Throttle[]
+local function in_force(throttles, host)
+  local exists, kept = {}, {}
+  for _, namespace in ipairs(throttles[1] and host.call 'namespace.list' or {}) do exists[tostring(namespace.id)] = true end
+  for _, throttle in ipairs(throttles) do kept[#kept + 1] = exists[tostring(throttle.id)] and throttle or nil end
+  return kept
+end
+
 --- Returns the rows of the report with their throttles. A throttle is in force before the report has it.
 ---@param report table
+---@param host kv.Host
 ---@return table<string, table>  by namespace
-local function with_throttles(report)
+local function with_throttles(report, host)
   local rows = {}
   for _, row in ipairs(report.namespaces or {}) do rows[row.namespace] = row end
-  for _, throttle in ipairs(report.throttles or {}) do
+  for _, throttle in ipairs(in_force(report.throttles or {}, host)) do
     local row = rows[throttle.namespace] or { namespace = throttle.namespace, is_full = false, is_limited = false, refused_per_s = 0 }
     row.throttle, row.is_throttled = throttle, true
     for _, field in ipairs(THROTTLED) do
@@ -57,7 +70,7 @@ end
 local function list(arguments, host)
   local report, only = host.call('policy.rules').quotas or {}, arguments.namespace
   local namespaces, users, warn = {}, not only and report.users or {}, report.warn or NEAR
-  for name, row in pairs(with_throttles(report)) do
+  for name, row in pairs(with_throttles(report, host)) do
     row.state, row.weight = state_of(row, warn), row.weight or 1
     if (row.file or row.throttle) and name == (only or name) then table.insert(namespaces, row) end
   end
@@ -164,7 +177,7 @@ local function limit(arguments, host)
     ops_per_s = arguments.ops_per_s, cores = arguments.cores, weight = arguments.weight,
   })
   local result = { namespace = arguments.name }
-  for _, throttle in ipairs(answer.throttles or {}) do
+  for _, throttle in ipairs(in_force(answer.throttles or {}, host)) do
     if throttle.namespace == arguments.name then result.throttle = throttle end
   end
   return result
@@ -194,7 +207,7 @@ return {
     name = 'namespace.limit', doc = 'Throttles a namespace for a while.', args = limit_args, run = limit,
     example = 'namespace.limit name=reports ops_per_s=100 duration=2h',
     command = {
-      run = show_limit,
+      summary = 'throttle a namespace for a while', run = show_limit,
       options = {
         { name = 'ops-per-s', argument = 'N', doc = limit_args[2].doc }, { name = 'cores', argument = 'N', doc = limit_args[3].doc },
         { name = 'weight', argument = 'N', doc = limit_args[4].doc },
