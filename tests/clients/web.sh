@@ -297,6 +297,14 @@ until_does has_no_timer_alert
 wait "$waiter" || failed 'the waiting call has failed'
 waiter=''
 
+case_of 'use beside limit in a browser'
+run 0 browser_js 'return document.querySelector("#quotas-section").hidden'
+is true
+run 0 "$f" namespace limit shop --ops-per-s 5000 --reason "$markup"
+until_says ' of 5,000' text_of '#quota-namespaces tbody'
+run 0 browser_js "return document.querySelector('#quota-namespaces').innerText.includes(\"$markup\") + ' ' + document.images.length"
+is '"true 0"'
+
 case_of 'the busiest namespaces and users, and the user of a slow request, in a browser'
 timeout 300 "$f" watch -n shop never >/dev/null 2>&1 &
 waiter=$!
@@ -312,14 +320,6 @@ run 0 browser_js "const real = fetch; window.fetch = async (path, options) => {
 }; import('/top.js').then((top) => top.showTenants())"
 until_says 'anna\t12\t34\t56' text_of '#top-users tbody'
 until_says anna browser_js 'return document.querySelector("#slow tbody td:last-child").textContent'
-
-case_of 'use beside limit in a browser'
-run 0 browser_js 'return document.querySelector("#quotas-section").hidden'
-is true
-run 0 "$f" namespace limit shop --ops-per-s 5000 --reason "$markup"
-until_says ' of 5,000' text_of '#quota-namespaces tbody'
-run 0 browser_js "return document.querySelector('#quota-namespaces').innerText.includes(\"$markup\") + ' ' + document.images.length"
-is '"true 0"'
 
 case_of 'light and dark'
 for scheme in light dark; do

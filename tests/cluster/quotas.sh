@@ -95,12 +95,16 @@ run 0 native kv load -n slow-keys "$tmp/rows"
 seq 300 | sed 's/.*/set & 1/' | redis -n 2 --pipe >/dev/null
 until_says 'limit of 2 ops_per_s' native kv put -n slow-keys a 1 --timeout 300
 says quotas/slow.lua
-until_says 'HTTP/1.1 503' http '/v1/keys/a?namespace=slow-keys' -X PUT -d 1
-says quotas/slow.lua
-says Retry-After
+http '/v1/keys/a?namespace=slow-keys' -X PUT -d 1 >"$tmp/refused" & # the node retries it for ten seconds
+refused=$!
 until_says TRYAGAIN redis -n 2 set a 1
 says quotas/slow.lua
 until_says limited quota slow-redis .state
+
+case_of 'it does not refuse deletes'
+run 0 native kv delete -n slow-keys 1
+run 0 redis -n 2 del 1
+is 1
 
 case_of 'a user has so many connections to each node, and an administrator any number'
 for name in etl root; do
@@ -151,6 +155,13 @@ until_says quotas/free.lua "$f" quota list -n free-keys
 says 'runaway export'
 until_says '(flotilla namespace limit)' burst free-keys
 
+case_of 'the request by HTTP has been refused for the rate meanwhile'
+wait "$refused"
+run 0 cat "$tmp/refused"
+says 'HTTP/1.1 503'
+says quotas/slow.lua
+says Retry-After
+
 case_of 'limits outlast a restart of all nodes'
 cluster_kill_all
 for i in 1 2 3; do cluster_start $i || die "node $i did not start again"; done
@@ -166,6 +177,15 @@ says 'is not throttled'
 until_says 1000000 quota free-keys .ops_per_s
 run 0 "$f" namespace limit free-redis --cores 0.1 --for 1s
 until_says null quota free-redis .throttle
+
+case_of 'a throttle covers timers, and goes with its namespace'
+mkdir -p "$tmp/clock/procedures"
+echo "return function(tx) tx:schedule('next', 1, 'tick') end" >"$tmp/clock/procedures/tick.lua"
+run 0 "$f" app push "$tmp/clock" -n clock
+run 0 "$f" namespace limit clock --ops-per-s 5
+until_does "$f" call -n clock tick
+until_says true quota clock '.is_limited and .used_ops_per_s < 10'
+run 0 "$f" namespace drop clock --yes
 
 case_of 'a quota that fails or never ends leaves the last limits, and raises an alert'
 for mistake in 'error "no price list"' 'while true do end'; do
