@@ -10,7 +10,7 @@ local FAR_MS = 10     -- a cluster in which all zones are nearer to each other h
 local IDLE_OPS = 1e-6 -- the weight of a region without requests
 local PAGE = 2000     -- regions
 
----@class kv.Layout
+---@class kv.LatencyLayout
 ---@field distances kv.Distances
 ---@field zones string[]  sorted
 ---@field regions { from: string, ops: number, site: kv.Site? }[]  in the order of their keys. Those with only records of
@@ -22,7 +22,7 @@ local PAGE = 2000     -- regions
 
 ---@alias kv.ScopeLatency { scope: string, zone: string, before: kv.Times, after: kv.Times }
 
----@param layout kv.Layout
+---@param layout kv.LatencyLayout
 ---@param region table                as in region.list
 ---@param stores table<string, table> those that are up
 ---@param sites table<string, kv.Site>
@@ -39,7 +39,7 @@ end
 
 --- Returns where the regions are now; nil if all zones are near each other.
 ---@param call kv.ReplayCall
----@return kv.Layout?
+---@return kv.LatencyLayout?
 function latencies.layout(call)
   local stores, up, sites, is_far = call('store.list', { round_trips = true }), {}, {}, false
   local layout = { distances = distances.of(stores), zones = {}, regions = {} }
@@ -64,7 +64,7 @@ function latencies.layout(call)
 end
 
 --- Returns a function that gives the mean times of a scope for a zone. Its regions count by their requests.
----@param layout kv.Layout
+---@param layout kv.LatencyLayout
 ---@param bounds string[]  the keys at which the scope begins and ends in turn
 ---@return fun(zone: string): kv.Times
 local function times_of(layout, bounds)
@@ -93,7 +93,7 @@ end
 
 --- Returns a row for each zone, for all keys and then for the scope of each rule.
 ---@param call kv.ReplayCall  at the end of the preview
----@param before? kv.Layout
+---@param before? kv.LatencyLayout
 ---@return kv.ScopeLatency[]
 function latencies.compare(call, before)
   local after, rows, scopes = before and latencies.layout(call), {}, { { name = 'all keys', bounds = { '' } } }

@@ -54,6 +54,7 @@ local function with_throttles(report, host)
   local rows = {}
   for _, row in ipairs(report.namespaces or {}) do rows[row.namespace] = row end
   for _, throttle in ipairs(in_force(report.throttles or {}, host)) do
+    ---@type table<string, any>
     local row = rows[throttle.namespace] or { namespace = throttle.namespace, is_full = false, is_limited = false, refused_per_s = 0 }
     row.throttle, row.is_throttled = throttle, true
     for _, field in ipairs(THROTTLED) do
