@@ -2,11 +2,11 @@
  *
  * 1. A table that was durable is never lost, and a node has it after a restart without a PD leader.
  * 2. Each kind of request gets its rate, not much more and not much less. The neighbour is never refused meanwhile.
- * 3. A throttle lowers a rate, and ends by itself.
+ * 3. A throttle lowers a rate, and ends by itself. Stores that all have requests share one rate.
  * 4. A full namespace refuses what grows, and that has no effect. It accepts what shrinks, and renewals of leases.
  *
  * With the Lua policies the load only throttles, because they publish their own table. They then give the whole rate to
- * the store that has the requests. Without them, each store has an equal part. */
+ * the store that has the requests, and divide it if all have some. Without them, each store has an equal part. */
 #include "side_int.h"
 
 #include "base/must.h"
@@ -50,6 +50,7 @@ struct quotas_load {
     uint64_t tables, awaited, durable; /* numbers of tables; a node's row has it in its name */
     unsigned served, refused_neighbour, timer_runs;
     uint64_t timer_stamp;
+    bool is_spread; /* each request that is offered goes to a random node */
     err_t rc;
     char message[200];
 };
@@ -286,7 +287,7 @@ static unsigned offer(struct quotas_load *q, unsigned node, uint32_t ns, enum ki
         if (i % 20 == 0 && q->load.running < SIDE_REQUESTS_MAX)
             send(q, node, NEIGHBOUR, GET, "q", "");
         if (kind != TIMER && q->load.running < SIDE_REQUESTS_MAX - 1)
-            send(q, node, ns, kind, "q", "more");
+            send(q, q->is_spread ? side_random_node(&q->load) : node, ns, kind, "q", "more");
     }
     return kind == TIMER ? q->timer_runs : q->served * operations_of(ns, kind);
 }
@@ -357,6 +358,17 @@ static void check_throttle(struct quotas_load *q, double per_s, double shares)
     expect_rate(q, i, GET, has_policies(&q->load) ? 0 : 2 * per_s);
 }
 
+/* A scan of a hash namespace is charged by the node that receives it, so all stores must share the rate. */
+static void check_spread(struct quotas_load *q, double per_s)
+{
+    enum { HASH = 1 }; /* in `limited` */
+    insist(q, (struct limits){ .ops_per_s = per_s }, HASH, "1m");
+    q->is_spread = true;
+    expect_rate(q, HASH, SCAN, per_s);
+    q->is_spread = false;
+    insist(q, (struct limits){ 0 }, HASH, "0");
+}
+
 static void check_cores(struct quotas_load *q, double shares)
 {
     enum { CALLS_PER_CORE = 50000 }; /* in virtual time */
@@ -423,8 +435,10 @@ static void finish(struct side_load *load)
     }
     check_throttle(q, per_s, shares);
     check_cores(q, shares);
-    if (has_policies(load))
+    if (has_policies(load)) {
+        check_spread(q, 2 * per_s);
         return;
+    }
     check_full(q);
     if (prng_chance(&load->prng, 1, 2))
         check_restart(q);
