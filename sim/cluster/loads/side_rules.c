@@ -441,6 +441,10 @@ static const struct value *judge(struct rules *s, const struct pd_view *view, st
 static void plan(void *self, const struct pd_view *view,
                  void (*done)(void *user, const struct pd_plan *plan), void *user)
 {
+    if (view->is_for_quotas) { /* no plan: the PD leader asks only for the shares of rates */
+        done(user, &(struct pd_plan){ 0 });
+        return;
+    }
     struct rules *s = self;
     struct pd *pd = node_pd(sim_cluster_node(s->load.cluster, s->planner));
     struct value unmet = { 0 }, verdict = { 0 };
