@@ -187,8 +187,8 @@ static void set_up(struct run *r)
     bool small_frames = attacks_pd && r->plan->seed % 2 == 1;
     prng_seed(&prng, r->plan->seed);
     r->invariants = invariants_new(SIDE_NS_SOLO, SIDE_NS_APPS);
-    if (r->plan
-            ->keeps_leases) /* or the overlap of leases would abort the run before a client notices it */
+    /* Overlapping leases or a lying disk would abort the run before a client notices them. */
+    if (r->plan->keeps_leases || nemesis_may_lie(&r->plan->faults))
         invariants_allow_divergence(r->invariants);
     struct sim_cluster_config config = {
         .seed = r->plan->seed,

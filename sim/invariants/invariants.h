@@ -16,7 +16,8 @@ const struct engine_ops *invariants_engine(const struct invariants *all);
 /* Call these after a store was opened, and before it is closed. */
 void invariants_watch(struct invariants *all, struct sim_world *world, struct region_store *rs);
 void invariants_forget(struct invariants *all, const struct sim_world *world);
-/* From now on replicas may contradict each other, because the run plants a wrong row or gives up a majority. */
+/* From now on replicas may contradict each other, because the run plants a wrong row, gives up a majority, or has
+ * disks that lie. */
 void invariants_allow_divergence(struct invariants *all);
 
 /* Returns the highest stamp at which a DECIDE has committed, as far as a change log has it; 0: none. */

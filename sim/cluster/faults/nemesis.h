@@ -29,6 +29,9 @@ struct nemesis_plan {
     uint64_t skipped[NEMESIS_ATTACKS_MAX / 64]; /* bit set of attack numbers to skip */
 };
 
+/* Returns true if disks may lie about syncs. */
+bool nemesis_may_lie(const struct nemesis_plan *plan);
+
 /* What the attacks act on. All of it must outlive the nemesis. */
 struct nemesis_targets {
     struct sim_cluster *cluster;

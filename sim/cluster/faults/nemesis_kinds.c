@@ -123,6 +123,11 @@ DISK_ATTACK(name, SIM_FAULT_NAME)
 DISK_ATTACK(full, SIM_FAULT_FULL)
 DISK_ATTACK(read, SIM_FAULT_READ)
 
+bool nemesis_may_lie(const struct nemesis_plan *plan)
+{
+    return (plan->allowed >> LIE & 1) != 0;
+}
+
 /* Every sync reports success and saves nothing. The data is lost at the next power cut. */
 static bool begin_lie(struct nemesis *n, struct attack *a)
 {
