@@ -14,6 +14,7 @@ local LIMIT_MS = 24 * 3600000
 local WORK_MAX, WORK_PER_REGION = 7e7, 2e5 -- the second for each region at the start, and for each split of real data
 local REAL_BYTES = 65536    -- data is finite, but empty regions can be split forever
 local VIEW_WORK = 20        -- what a plan costs outside of Lua, for each region
+local WORKING_MS = 60000    -- after an accepted proposal; from then on the preview only waits, which is no work
 local FRUITLESS_MAX = 100   -- steps that accept proposals, while no change is completed
 local REPEATS_MAX = 10      -- of the very same change
 local CHANGES_IN_FULL = 100 -- after so many, a large cluster hurries
@@ -193,18 +194,21 @@ local function run_to_rest(call, report, quiet_ms, start, effort)
   local repeats, fruitless = {}, 0 -- repeats: region -> how often its last change was made
   local hurried, splits = { pace = 1 }, nil -- splits: until the last call of hurry()
   local busy_ms, work, work_max = start.cooldown_ms, 0, WORK_MAX + WORK_PER_REGION * start.regions
-  local output = printed.new()
+  local output, accepted_ms = printed.new(), 0
   report.printed = output.lines
   while ms <= busy_ms + math.min(quiet_ms, LIMIT_MS) do
-    if work > effort * work_max or busy_ms > effort * LIMIT_MS then
+    if work > effort * work_max or accepted_ms > effort * LIMIT_MS then
       report.unfinished = describe_unfinished(ms, seen.last, effort)
       return table.insert(report.warnings, report.unfinished)
     end
     local step_ms = hurried.policies and HURRIED_STEP_MS or STEP_MS
     local now, repeating = call('replay.run', { ms = step_ms }, report.moves), nil
     local is_busy = now.accepted > last.accepted
-    ms, fruitless = ms + step_ms, fruitless + (is_busy and 1 or 0)
-    work = work + now.instructions + (now.plans - last.plans) * VIEW_WORK * (start.regions + report.splits - report.merges)
+    ms = ms + step_ms
+    if is_busy then accepted_ms, fruitless = ms, fruitless + 1 end
+    if ms <= accepted_ms + WORKING_MS then
+      work = work + now.instructions + (now.plans - last.plans) * VIEW_WORK * (start.regions + report.splits - report.merges)
+    end
     output:add(call 'replay.printed', ms / 1000)
     for _, change in ipairs(now.changes) do
       repeats[change.region] = count(report, seen, change)
@@ -223,7 +227,7 @@ local function run_to_rest(call, report, quiet_ms, start, effort)
       local fight = paused and ('region %s: %s'):format(tostring(paused.id), paused.why) or last_changes(call, repeating)
       return add_problem(report, 'never_rests', 'never comes to rest: %s', fight)
     end
-    last, busy_ms = now, math.max(busy_ms, is_busy and ms or 0)
+    last, busy_ms = now, math.max(busy_ms, accepted_ms)
   end
   report.at_rest = true
 end

@@ -97,6 +97,11 @@ preview 1 --effort 0.05 --strict-guards
 preview 2 --effort 0
 errs 'is not a factor'
 
+case_of 'the wait for a long cooldown is no work'
+only rules/none.lua 'return {}'
+preview 0 --effort 0.05 --set pd.cooldown_ms=3600000 --replay none -o json
+says '"at_rest": true'
+
 case_of 'moves that are always cancelled are evidence'
 only pd.lua "return { api = 1, name = 'pd', version = '1', kind = 'placement', plan = function(view)" \
     'local r = view:region(4); if not r or r.busy or view.region_count ~= 6 then return {} end' \
