@@ -1,9 +1,9 @@
 local cause = require 'lib.cause'
 
-it('the cause of a proposal is its file, whatever the reason says', function()
+it('the cause of a proposal is the rule of its file, whatever the reason says, or the decision of a pass', function()
   assert.same({ 'rule eu/west', true }, { cause('rule x prefers it', 'rules/eu/west.lua') })
   assert.same({ 'rules a, b', true }, { cause('', 'rules/a.lua, rules/b.lua') })
-  assert.same({ 'passes/mine.lua', false }, { cause('my rule of thumb', 'passes/mine.lua') })
+  assert.same({ 'my rule of thumb says #', false }, { cause('my rule of thumb says 7; so', 'passes/mine.lua') })
 end)
 
 it('a replay counts the changes of a rule by its name, and those of a pass by their reason', function()

@@ -151,7 +151,7 @@ local function find_cause(tally, change)
     if not oldest or cause.at_ms < oldest.at_ms then oldest = cause end
   end
   if oldest and count >= CAUSES_MAX then tally.causes[oldest.name] = nil end
-  tally.causes[name] = zeroed { name = name, is_rule = is_rule, file = change.file }
+  tally.causes[name] = zeroed { name = name, is_rule = is_rule }
   return tally.causes[name]
 end
 
@@ -223,7 +223,7 @@ end
 ---@param at_ms number
 local function count_change(tally, change, at_ms)
   local cause, kind = find_cause(tally, change), change.kind
-  cause.reason, cause.at_ms, cause[COUNTS[kind]] = change.reason, at_ms, cause[COUNTS[kind]] + 1
+  cause.reason, cause.file, cause.at_ms, cause[COUNTS[kind]] = change.reason, change.file, at_ms, cause[COUNTS[kind]] + 1
   if kind == 'split' and change.ops_per_s < QUIET_OPS and not is_boundary(change) then
     cause.quiet_splits = cause.quiet_splits + 1
     if change.bytes < TINY_BYTES then cause.tiny_splits = cause.tiny_splits + 1 end
