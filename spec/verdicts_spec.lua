@@ -38,6 +38,11 @@ describe('the guard of latency', function()
     assert.is_false(objects { a = { 90, 100, 1 }, b = { 10, 1, 100 } })
   end)
 
+  it('accepts stores that are slower by the price of more redundancy', function()
+    assert.is_nil((harm(calm, with(calm, { p99_ms = 100, redundancy_ms = 70 }))))
+    assert.matches('p99', (harm(calm, with(calm, { p99_ms = 200, redundancy_ms = 70 }))))
+  end)
+
   it('accepts slower stores if the callers gain, but not if they only seem to follow the leader', function()
     local now = with(facts { a = { 100, 100, 1 } }, { p99_ms = 100 })
     assert.is_nil((harm(facts { a = { 100, 0, 0 } }, now)))
@@ -110,6 +115,14 @@ describe('the tally', function()
     causes.count(tally, changes, now)
     return causes.explain(tally, now).causes[1].returns[1]
   end
+
+  it('has a cause for each decision of a pass, named by its reason', function()
+    local now = { at_ms = 0, stores = {} }
+    local tally, split = causes.new(now), { kind = 'split', file = 'passes/mine.lua', from = 0, ops_per_s = 0, bytes = 0 }
+    causes.count(tally, { with(split, { reason = 'region 7 is odd' }), with(split, { reason = 'too large; 9 keys' }) }, now)
+    local list = causes.explain(tally, now).causes
+    assert.same({ 'region # is odd', 'too large', 'passes/mine.lua' }, { list[1].name, list[2].name, list[2].file })
+  end)
 
   it('counts only the returns that the placement driver has detected, under the same load', function()
     assert.is_nil(returns_after { { to = 2 }, { to = 1 }, { to = 2 }, { to = 1 } })

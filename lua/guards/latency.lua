@@ -2,7 +2,7 @@
 --
 -- Requests get slower for many reasons, and this guard blames the policy for two of them. It has put regions far from their
 -- callers, and the other callers of the scope do not gain as much. Or the stores answer slower since its moves, and neither
--- more load, nor a missing store, nor a slower disk explains that.
+-- more load, nor a missing store, nor a slower disk explains that. What writes pay for surviving a larger failure is no harm.
 
 local TRIP_RISE_MIN_MS, TRIP_FACTOR = 20, 1.5
 local CALLERS_MIN, OPS_MIN = 0.03, 0.2 -- of the scope's requests, and per second: fewer are strays
@@ -57,7 +57,8 @@ end
 ---@param now kv.FactsNow
 ---@return string?, kv.Cause?
 local function slow_stores(before, now)
-  local has_doubled = before.p99_ms > 0 and now.p99_ms >= math.max(2 * before.p99_ms, before.p99_ms + RISE_MIN_MS)
+  local expected_ms = before.p99_ms + (now.redundancy_ms or 0)
+  local has_doubled = before.p99_ms > 0 and now.p99_ms >= math.max(2 * expected_ms, expected_ms + RISE_MIN_MS)
   if not has_doubled or has_other_reason(before, now) then return end
   local worst = now.causes[1]
   for _, cause in ipairs(now.causes) do

@@ -30,7 +30,7 @@ local STRICT = { leaders = true, movement = true, regions = true, traffic = true
 ---@field baseline? number  the revision that a rollback restores
 ---@field next_id kv.U64  later regions have at least this id
 ---@field memory? kv.GuardMemory
----@field passed_ms number  since the last run, as are the next three
+---@field passed_ms number  since the last run, as are the next three; 0: the PD leader is new
 ---@field changes kv.Accepted[]
 ---@field split_by_hand kv.U64[]  the new regions, ascending. Some may be repeated from the last run
 ---@field has_held_splits boolean
@@ -70,6 +70,15 @@ local STRICT = { leaders = true, movement = true, regions = true, traffic = true
 ---@field baseline? number  the revision that a rollback restores, if the trial continues another one
 ---@field has_passed? boolean  its trial; false: the overtime has run out
 ---@field error? string  no guard has run
+
+---@class kv.GuardVerdict
+---@field memory kv.GuardMemory
+---@field report kv.GuardReport
+---@field harms integer
+---@field is_calm? boolean
+---@field splits? integer  the ration until the next run
+---@field keeps_pd_leader? boolean
+---@field rollback? string  its reason
 
 --- Returns the memory for a policy that has just come into force: a revision, or a reload of the nodes' folders.
 ---@param question kv.GuardQuestion
@@ -218,7 +227,10 @@ end
 ---@param old? kv.GuardMemory
 local function note_settings(run, memory, old)
   local ok, settings = run.protect(function() return require('lib.guards.baseline').settings(run.view, run.observation.checksums) end)
-  local before = memory.before
+  local before, trial = memory.before, memory.trial
+  if ok and trial and trial.inherited and not trial.revised then
+    trial.revised = require('lib.guards.baseline').changed(memory.settings or before.settings or settings, run.observation.checksums)
+  end
   before.settings = before.settings or old and (old.settings or old.before.settings) or ok and settings or nil
   memory.settings = ok and not facts.is_equal(settings, before.settings) and settings or nil
   memory.unmet = memory.unmet or old and old.unmet
@@ -236,7 +248,7 @@ end
 ---@param question kv.GuardQuestion
 ---@param rows kv.GuardRow[]
 ---@param now kv.Facts
----@return { memory: kv.GuardMemory, report: kv.GuardReport, harms: integer, is_calm: boolean?, splits: integer?, rollback: string? }
+---@return kv.GuardVerdict
 local function verdict_of(memory, question, rows, now)
   local trial = memory.trial
   local report = { guards = rows, trial_left_ms = trial and math.max(0, trial.left_ms), has_passed = memory.has_passed,
@@ -265,6 +277,7 @@ return function(view, question, digest, paths, protect, isolate, checksums)
   local run = { view = view, guards = files.load(paths, protect, isolate), protect = protect,
     observation = { question = question, checksums = checksums or {}, named = {} } }
   for _, file in ipairs(run.guards) do run.observation.named[file.scope or 'cluster'] = true end
+  if memory and memory.trial and question.passed_ms == 0 then memory.trial.handovers = (memory.trial.handovers or 0) + 1 end
   if not memory or memory.policy ~= policy then memory, question.passed_ms = begin(question, policy, now, is_informed), 0 end
   if is_informed then
     if memory.is_early then complete_before(memory, now) end
@@ -287,5 +300,6 @@ return function(view, question, digest, paths, protect, isolate, checksums)
   view.trace.undone, view.trace.by_hand = memory.undone, memory.by_hand -- for passes/merges.lua
   local verdict = verdict_of(memory, question, rows, now)
   verdict.report.error = run.error
+  verdict.keeps_pd_leader = memory.trial and trials.keeps_pd_leader(memory.trial, view.session_ms) or nil
   return verdict
 end

@@ -77,6 +77,7 @@ function modules(folder) end
 ---@field changed table<string, 'added'|'edited'|'removed'> the files, and the 'parameters', that differ from the baseline's
 ---@field quotas kv.QuotaReport
 ---@field weakened? kv.Weakened[] some regions that the policy has made less redundant
+---@field redundancy_ms? number the most that a region's writes take longer because it now survives a larger failure
 ---@field unsplit? kv.Unsplit[] some regions that are over max_bytes or max_ops
 ---@field unrepaired? kv.Unrepaired a region that the policy of the baseline would have repaired by now
 ---@field unmet_rules? kv.UnmetRule[]
@@ -140,9 +141,9 @@ function modules(folder) end
 --- Only in `now`: what transfers have brought since the store last had about its share.
 ---@field brought? table<'leaders'|'ops_per_s', { amount: number, cause: kv.Cause? }>
 
----@class kv.Cause a rule or a pass, with its accepted proposals
----@field name string such as 'rule eu' or 'passes/load.lua'
----@field file? string as in its proposals
+---@class kv.Cause a rule, or a reason of a pass, with its accepted proposals
+---@field name string such as 'rule eu'; for a pass, the first clause of the reason with # for each number
+---@field file? string of the latest proposal, such as 'passes/load.lua'
 ---@field is_rule boolean
 ---@field is_failure? boolean of a script: nobody intends that
 ---@field reason string the latest one

@@ -25,6 +25,16 @@ local function two_continents(where, scope)
   c = sim.cluster { stores = stores, distances = 'area=eu area=us 100ms', rules = { r = rule(where, scope)['rules/r.lua'] } }
 end
 
+--- The keys and their callers are in Europe. Returns a policy that spreads them over three continents.
+local function leave_europe(leaders)
+  local stores = {}
+  for i, area in ipairs { 'eu', 'eu', 'eu', 'us', 'ap' } do stores[i] = { zone = area .. i, labels = { area = area } } end
+  c = sim.cluster { stores = stores, distances = 'area=eu area=us 70ms\narea=eu area=ap 150ms\narea=us area=ap 120ms',
+    rules = { r = rule('may_hold = ' .. EU)['rules/r.lua'] } }
+  load { zone = 'eu1', rate = 4 }
+  return rule("isolate = 'area', prefer_leader = " .. leaders)
+end
+
 local function alerts()
   local texts = {}
   for _, alert in ipairs(c:admin 'cluster.alerts') do texts[#texts + 1] = alert.severity ~= 'note' and alert.text or nil end
@@ -79,6 +89,36 @@ describe('a trial undoes', function()
     assert_undone('guard refusals: namespace shop accepts no writes', quota 'bytes = 10000')
   end)
 
+  it('a quota of a revision that continues a trial with many others', function()
+    c = sim.cluster {}
+    for i = 1, 70 do c:namespace('t-' .. i) end
+    c:namespace 'shop'
+    load { namespace = 'shop', rate = 10 }
+    c:run(60)
+    local family = "return { namespace = 't-*', ops_per_s = 1000 }"
+    c:admin('policy.push', { files = { { name = 'quotas/t.lua', text = family } }, params = {}, trial_ms = 300000 })
+    assert_undone('guard refusals: namespace shop is held',
+      { ['quotas/t.lua'] = family, ['quotas/shop.lua'] = "return { namespace = 'shop', ops_per_s = 2 }" }, { warm_up = 20 })
+  end)
+
+  it('slower reads, although the keys survive more', function()
+    assert_undone('guard latency: .* from zone eu1 take 7%d ms', leave_europe(US))
+  end)
+
+  it('leaders on a slow disk, although their rule intends to gather them', function()
+    c = sim.cluster {}
+    c:slow(3, 120)
+    load { zone = 'a' }
+    assert_undone('guard latency: writes', rule "intended = 'leaders', may_lead = function(store) return store.labels.zone == 'c' end")
+  end)
+
+  it('a preference that keeps changing, and so keeps replacing the PD leader', function()
+    c = sim.cluster {}
+    c:split 'user'
+    assert_undone('guard movement: .*because of rule r', rule(
+      "prefer_leader = function(store, _, at) return store.labels.zone == (at.now % 86400 < 43200 and 'a' or 'b') end", 'nil'))
+  end)
+
   it('a single replica', function()
     c = sim.cluster {}
     assert_undone('guard redundancy: .*loss of a store.*because of rule r', rule 'voters = 1')
@@ -128,6 +168,11 @@ describe('a trial passes', function()
     load { zone = 'nyc' }
     assert_passed(rule("intended = 'latency', may_hold = " .. EU))
     assert.same({ 'eu' }, c:holders('user', 'area'))
+  end)
+
+  it('slower writes as the price of surviving a continent', function()
+    assert_passed(leave_europe(EU))
+    assert.same({ 'ap', 'eu', 'us' }, c:holders('user', 'area'))
   end)
 
   it('callers that move away, and a store that fails, for reasons of their own', function()

@@ -80,26 +80,54 @@ local function choose_scopes(now)
   return kept
 end
 
+--- Adds the namespaces that have got a quota since the scopes were chosen. If there is no room, each replaces a scope that
+--- matters less: the quotas of the latest revision go before those of earlier ones, and these before other scopes.
+---@param kept table<string, kv.ScopeFacts>
+---@param now kv.FactsNow
+---@param named table<string, true>
+---@param revised table<string, string>  the files that the latest revision has changed, if it continues a trial
+local function add_limited(kept, now, named, revised)
+  local ranks, missing, all = {}, {}, assert(now.scopes)
+  for _, row in ipairs(now.quotas.namespaces or {}) do
+    local name, file = 'namespace ' .. row.namespace, row.file or ''
+    ranks[name] = now.changed[file] and (revised[file] and 2 or 1)
+    if ranks[name] and all[name] and not kept[name] then missing[#missing + 1] = name end
+  end
+  if not missing[1] then return end
+  local function matters_more(a, b)
+    if ranks[a] ~= ranks[b] then return (ranks[a] or 0) > (ranks[b] or 0) end
+    local ops_a, ops_b = (kept[a] or all[a]).ops_per_s, (kept[b] or all[b]).ops_per_s
+    return ops_a > ops_b or ops_a == ops_b and a < b
+  end
+  local room, others = SCOPES_MAX + LATER_SCOPES_MAX, {}
+  for name in pairs(kept) do room, others[#others + 1] = room - 1, name ~= 'cluster' and not named[name] and name or nil end
+  table.sort(missing, matters_more)
+  table.sort(others, matters_more)
+  for i, name in ipairs(missing) do
+    if i > room then
+      local least = table.remove(others)
+      if not least or (ranks[least] or 0) >= ranks[name] then return end
+      kept[least] = nil
+    end
+    kept[name] = to_keep(all[name], --[[ with_zones ]] false)
+  end
+end
+
 --- Adds to `before` what it still lacks. A scope that a guard names may be new, and a quota must first measure its namespace.
 ---@param before kv.Facts
 ---@param now kv.FactsNow
----@param survey kv.Survey
 ---@param named table<string, true>
-function baseline.complete(before, now, survey, named)
+---@param revised? table<string, string>
+function baseline.complete(before, now, named, revised)
   local is_first = not before.scopes
   before.scopes = before.scopes or choose_scopes(now)
   for name in pairs(named) do
-    local scope = survey.scopes[name]
+    local scope = now.scopes[name]
     if scope and (is_first or not before.scopes[name]) then before.scopes[name] = to_keep(scope, --[[ with_zones ]] true) end
   end
-  local room = SCOPES_MAX + LATER_SCOPES_MAX
-  for _ in pairs(before.scopes) do room = room - 1 end
+  add_limited(before.scopes, now, named, revised or {})
   for _, row in ipairs(now.quotas.namespaces or {}) do
-    local name = 'namespace ' .. row.namespace
-    if room > 0 and not before.scopes[name] and survey.scopes[name] and now.changed[row.file or ''] then
-      before.scopes[name], room = to_keep(survey.scopes[name], --[[ with_zones ]] false), room - 1
-    end
-    local kept = before.scopes[name]
+    local kept = before.scopes['namespace ' .. row.namespace]
     if kept then kept.own_bytes = kept.own_bytes or row.used_bytes end
   end
 end

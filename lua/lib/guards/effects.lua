@@ -52,6 +52,7 @@ end
 ---@field rules kv.Rules
 ---@field before kv.Facts
 ---@field now kv.FactsNow
+---@field domains string[]    the labels of failure domains
 ---@field is_calm boolean     no store has come or gone since `before`
 ---@field has_missed boolean  the PD leader is newer than `before`, so the tally may lack some changes
 local comparison = {}
@@ -152,6 +153,49 @@ function comparison:cause_of(sample, old)
   end)
 end
 
+-- ---- The price of redundancy ----
+
+--- Returns the labels whose values can fail as a whole: 'zone', and those that group whole zones, such as a continent.
+---@param stores table<string, kv.Located>
+---@return string[]
+local function failure_domains(stores)
+  local is_domain, by_zone, domains = {}, {}, {}
+  for _, store in pairs(stores) do
+    for label in pairs(store.labels) do is_domain[label] = true end
+  end
+  for _, store in pairs(stores) do
+    local zone = store.labels.zone
+    if zone then by_zone[zone] = by_zone[zone] or store.labels end
+    for label in pairs(zone and is_domain or {}) do is_domain[label] = is_domain[label] and by_zone[zone][label] == store.labels[label] end
+  end
+  for label, is in pairs(is_domain) do domains[#domains + 1] = is and label or nil end
+  return domains
+end
+
+--- Returns true if a region survives a failure that it did not at its old place, and still all those that it did.
+---@param sample kv.Sample
+---@param old kv.Place
+---@return boolean
+function comparison:survives_more(sample, old)
+  local spare = math.ceil(#sample.voters / 2) - math.ceil(#old.voters / 2)
+  local has_gained = spare > 0
+  for _, label in ipairs(self.domains) do
+    local has_survived, survives = select(2, self:spread(old, label)), select(2, self:spread(sample, label))
+    if has_survived and not survives then return false end
+    has_gained = has_gained or survives and not has_survived
+  end
+  return has_gained and spare >= 0
+end
+
+--- Returns how much longer a leader waits for its majority because the region survives more. That is no harm.
+---@param sample kv.Sample
+---@param old kv.Place
+---@return number
+function comparison:price_ms(sample, old)
+  local was_ms, is_ms = self.survey:commit_ms(old), self.survey:commit_ms(sample)
+  return was_ms and is_ms and is_ms > was_ms and self:survives_more(sample, old) and is_ms - was_ms or 0
+end
+
 -- ---- Latency ----
 
 --- Sets `effect` of the scope's zones: the mean times of the regions that can be compared.
@@ -184,35 +228,39 @@ end
 ---@param sample kv.Sample
 ---@return table<string, number[]>
 ---@return kv.Cause?
+---@return number? price_ms
 function comparison:time(sample)
   local old, by_zone = self:old_place(sample), {}
   if not old then return by_zone end
   local has_moved = old.leader ~= sample.leader or table.concat(old.voters, ' ') ~= table.concat(sample.voters, ' ')
   local cause = has_moved and not intent.covers(self.rules, sample.from, 'latency') and self:cause_of(sample, old) or nil
+  local price_ms = has_moved and self:price_ms(sample, old) or 0
   for zone, share in pairs(sample.zones) do
     local was_read, was_write = self.survey:latency(old, zone)
     local read_ms, write_ms = was_read, was_write
     if has_moved then read_ms, write_ms = self.survey:latency(sample, zone) end
     if was_read and was_write and read_ms and write_ms then
+      write_ms = math.max(write_ms - price_ms, math.min(write_ms, was_write))
       if not cause then read_ms, write_ms = math.min(read_ms, was_read), math.min(write_ms, was_write) end
       by_zone[zone] = { share * sample.reads_per_s, share * sample.writes_per_s, was_read, was_write, read_ms, write_ms }
     end
   end
-  return by_zone, cause
+  return by_zone, cause, price_ms
 end
 
 -- ---- Redundancy ----
 
---- Returns the number of zones with a voter, and whether a majority is left after the loss of any of them.
+--- Returns how many values of the label have a voter, and whether a majority is left after the loss of any of them.
 ---@param place kv.Place
----@return integer zones
+---@param label string
+---@return integer count
 ---@return boolean survives
-function comparison:spread(place)
+function comparison:spread(place, label)
   local voters_in, count, most = {}, 0, 0
   for _, id in ipairs(place.voters) do
-    local zone = (self.now.stores[id] or {}).zone or ''
-    voters_in[zone] = (voters_in[zone] or 0) + 1
-    count, most = count + (voters_in[zone] == 1 and 1 or 0), math.max(most, voters_in[zone])
+    local value = self.survey.stores[id] and self.survey.stores[id].labels[label] or ''
+    voters_in[value] = (voters_in[value] or 0) + 1
+    count, most = count + (voters_in[value] == 1 and 1 or 0), math.max(most, voters_in[value])
   end
   return count, 2 * most < #place.voters
 end
@@ -236,8 +284,8 @@ end
 function comparison:weakened(sample)
   local old = not sample.is_moving and self:old_place(sample)
   if not old then return nil end
-  local was_zones, has_survived = self:spread(old)
-  local zones, survives = self:spread(sample)
+  local was_zones, has_survived = self:spread(old, 'zone')
+  local zones, survives = self:spread(sample, 'zone')
   local has_fewer = #sample.voters < #old.voters
   if not (has_fewer or has_survived and not survives) or intent.covers(self.rules, sample.from, 'redundancy') then return nil end
   local cause
@@ -257,13 +305,15 @@ end
 ---@param before kv.Facts
 ---@param now kv.FactsNow
 ---@return kv.Weakened[]
+---@return number redundancy_ms  the most that a region's writes pay for surviving more
 function effects.compare(survey, rules, before, now)
-  local age_ms, timed, causes, weakened = now.at_ms - before.at_ms, {}, {}, {}
+  local age_ms, timed, causes, weakened, redundancy_ms = now.at_ms - before.at_ms, {}, {}, {}, 0
   local self = setmetatable({ survey = survey, rules = rules, before = before, now = now, is_calm = now.calm_ms >= age_ms,
-    has_missed = rules.view.session_ms < age_ms }, comparison)
+    has_missed = rules.view.session_ms < age_ms, domains = failure_domains(survey.stores) }, comparison)
   for id, sample in pairs(before.places and survey.examined or {}) do
     if sample then
-      timed[id], causes[id] = self:time(sample)
+      local by_zone, cause, price_ms = self:time(sample)
+      timed[id], causes[id], redundancy_ms = by_zone, cause, math.max(redundancy_ms, price_ms or 0)
       weakened[#weakened + 1] = #weakened < WEAKENED_MAX and self:weakened(sample) or nil
     end
   end
@@ -272,7 +322,7 @@ function effects.compare(survey, rules, before, now)
     for _, zone in pairs(scope.zones) do zone.effect = nil end
     add_timings(scope, survey.samples[name], function(id) return timed[id] or {}, causes[id] end)
   end
-  return weakened
+  return weakened, redundancy_ms
 end
 
 return effects

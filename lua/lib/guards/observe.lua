@@ -16,7 +16,7 @@ local REUSE_MS_PER_REGION, REUSE_MAX_MS = 100, 60000 -- a survey that has examin
 local SETTLED_MS = 300000
 
 local last ---@type kv.Survey?
-local compared ---@type { before_ms: number, weakened: kv.Weakened[] }?  with which baseline, since `last` was taken
+local compared ---@type { before_ms: number, weakened: kv.Weakened[], redundancy_ms: number }?  with which baseline, since `last` was taken
 
 ---@class kv.Observation what one run of the guards knows beside the view
 ---@field question kv.GuardQuestion
@@ -50,16 +50,17 @@ return function(view, memory, now, given)
   end
   now.scopes, now.quotas = last.scopes, view.trace.quotas or {}
   now.changed = baseline.changed(before.settings, given.checksums)
-  baseline.complete(before, now, last, given.named)
+  baseline.complete(before, now, given.named, memory.trial and memory.trial.revised)
   if not before.places and is_settled(view, memory, now, given.question) then
     local is_changed = {}
     for _, rule in ipairs(rules:list()) do is_changed['rule ' .. rule.name] = now.changed[rule.checked.file] ~= nil end
     before.places = effects.places(last, is_changed)
   end
   if not compared or compared.before_ms ~= before.at_ms then
-    compared = { before_ms = before.at_ms, weakened = effects.compare(last, rules, before, now) }
+    local weakened, redundancy_ms = effects.compare(last, rules, before, now)
+    compared = { before_ms = before.at_ms, weakened = weakened, redundancy_ms = redundancy_ms }
   end
-  now.weakened = compared.weakened
+  now.weakened, now.redundancy_ms = compared.weakened, compared.redundancy_ms
   goals.add(rules, before, now, given.question.has_held_splits)
   return intent.of(rules)
 end

@@ -51,12 +51,10 @@ function survey.empty()
     queued_ms = 0, zones = {} }
 end
 
---- Returns how long a read and a write take for a caller in the zone; nothing if a round trip is not measured.
+--- Returns how long the leader takes to commit a write; nil if a round trip is not measured.
 ---@param place kv.Place
----@param zone string
----@return number? read_ms
----@return number? write_ms
-function survey:latency(place, zone)
+---@return number?
+function survey:commit_ms(place)
   local leader, route = self.stores[place.leader], place.leader .. ':' .. table.concat(place.voters, ' ')
   if not leader then return nil end
   if self.commits_ms[route] == nil then
@@ -64,7 +62,18 @@ function survey:latency(place, zone)
     for _, id in ipairs(place.voters) do voters[#voters + 1] = self.stores[id] end
     self.commits_ms[route] = self.distances:commit(leader, voters, #place.voters) or false
   end
-  local read_ms, write_ms = self.distances:latency(zone, leader, self.commits_ms[route] or nil)
+  return self.commits_ms[route] or nil
+end
+
+--- Returns how long a read and a write take for a caller in the zone; nothing if a round trip is not measured.
+---@param place kv.Place
+---@param zone string
+---@return number? read_ms
+---@return number? write_ms
+function survey:latency(place, zone)
+  local leader = self.stores[place.leader]
+  if not leader then return nil end
+  local read_ms, write_ms = self.distances:latency(zone, leader, self:commit_ms(place))
   return write_ms and read_ms, write_ms
 end
 

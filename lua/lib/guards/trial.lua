@@ -13,12 +13,15 @@ local OVERTIME_MS = 900000 -- in this time the ration allows four times as many 
 local GRACE_MS = 120000 -- a correction may take so long to end the harm that it has inherited: regions have cooldowns
 local NEEDED_BYTES_MIN = 2 ^ 25 -- new data needs no smaller regions
 local RATION_MIN, REGIONS_PER_RATION = 8, 24 -- splits from one run to the next: a quarter more regions in a minute
+local HANDOVERS_MAX, STAY_MS = 2, 3600000
 
 ---@class kv.GuardTrial
 ---@field left_ms number  negative in overtime
 ---@field first_id kv.U64  the regions that it has made have at least this id
 ---@field baseline? number  the revision that a rollback restores; a PD leader of release 0.6 does not note it
 ---@field inherited? { harms: table<string, true>, grace_ms: number }  from the trial that this one has replaced
+---@field revised? table<string, string>  the files that differ from those of that trial
+---@field handovers? integer  how often the PD leader has changed
 
 --- Returns true if a new policy goes on with the trial in the memory.
 ---@param running? kv.GuardTrial
@@ -76,5 +79,12 @@ function trial.allowed_splits(memory, now)
   local missing = math.max(0, needed - math.max(0, now.regions - before.regions))
   return math.max(RATION_MIN, math.ceil(before.regions / REGIONS_PER_RATION)) + missing
 end
+
+--- Returns true if the policy must leave the leader of region 1 where it is. A new PD leader knows nothing of the regions
+--- that have gone back and forth, so a policy that keeps replacing it would hide its own harm.
+---@param running kv.GuardTrial
+---@param session_ms number
+---@return boolean
+function trial.keeps_pd_leader(running, session_ms) return (running.handovers or 0) >= HANDOVERS_MAX and session_ms < STAY_MS end
 
 return trial

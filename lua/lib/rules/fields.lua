@@ -132,7 +132,7 @@ fields.rule = {
   repair_first = field(switch, 'missing voters are replaced before those of other regions'),
   max_down_ms = field(number(0, DOWN_MS_MAX), 'how long replicas stay on a store that is down'),
 
-  intended = { doc = "the guards whose harm is meant: 'leaders' for all leaders in one zone",
+  intended = { doc = "the guards whose harm is meant: 'leaders' for all leaders in one zone, 'latency' for slower callers",
     what = "the name of a guard, such as 'leaders', or a list of names",
     fits = function(value) return name_in_app.fits(value) or is_list(value, name_in_app.fits) end },
 }

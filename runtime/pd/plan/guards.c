@@ -6,7 +6,8 @@
  *                           memory --'                  '--> splits: a ration; rollback: its reason
  *
  * 1. The guards run with the first plan of each revision, reload and session, so no split comes before its ration.
- * 2. If they fail, the last ration stays. They hold back nothing but splits that no repair needs. */
+ * 2. If they fail, the last ration stays.
+ * 3. They hold back nothing but splits that no repair needs, and a change of the PD leader that is not urgent. */
 #include "pd_int.h"
 
 #include <math.h>
@@ -14,6 +15,7 @@
 
 #include "base/duration.h"
 #include "pd/check_proposal.h"
+#include "region/region.h"
 
 #define INTERVAL_NS      (10000 * MS)
 #define CALM_INTERVAL_NS (30000 * MS)
@@ -28,9 +30,23 @@ static bool is_rationed(const struct pd *pd, const struct pd_proposal *p)
     return p->kind == PD_SPLIT && r != NULL && pd_view_region(pd, r).split_namespace == 0;
 }
 
+static bool is_needless_handover(const struct pd *pd, const struct pd_proposal *p)
+{
+    const struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
+    if (r == NULL || r->view.id != REGION_SYSTEM ||
+        pd_directives_find(&pd->directives, REGION_SYSTEM) != NULL)
+        return false;
+    uint64_t leader = r->view.leader_store;
+    return (p->kind == PD_TRANSFER_LEADER || (p->kind == PD_MOVE && p->from_store == leader)) &&
+           !pd_is_urgent(pd, r, leader);
+}
+
 err_t pd_guards_check(struct pd *pd, const struct pd_proposal *p, struct err *e)
 {
     struct pd_guards *g = &pd->guards;
+    if (value_get_bool(&g->verdict, "keeps_pd_leader", false) && is_needless_handover(pd, p))
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "the PD leader has changed twice in this trial, and now stays to judge it");
     if (!is_rationed(pd, p) || g->splits < value_get_number(&g->verdict, "splits", INFINITY))
         return ERR_OK;
     g->has_held_splits = true;
