@@ -6,6 +6,7 @@
 #include "base/must.h"
 
 static const double BURST_SECONDS = 0.25, OVERDRAFT_SECONDS = 1;
+static const double BATCH_OPS = 100000;         /* more than one request has */
 static const double FIRST_CALL_SECONDS = 0.001; /* until calls have shown their time */
 static const double LEVEL_FALL = 0.8, LEVEL_RISE = 1.1;
 
@@ -34,17 +35,18 @@ enum quota_rate quota_lacks(struct quota *q, unsigned flags, uint64_t now)
     enum quota_rate lacking = QUOTA_RATES;
     double passed = (double)(int64_t)(now - q->filled_at) / SECOND;
     double overdraft = (flags & QUOTA_GOES_FIRST) != 0 ? OVERDRAFT_SECONDS : 0;
+    double spare = flags == QUOTA_GOES_FIRST                   ? INFINITY /* a delete */
+                   : flags == (QUOTA_GOES_FIRST | QUOTA_GROWS) ? BATCH_OPS
+                                                               : 0;
     q->filled_at = now;
     for (enum quota_rate rate = 0; rate < QUOTA_RATES; rate++) {
         struct quota_bucket *b = &q->rates[rate];
         b->credit =
             b->per_s > 0 ? fmin(b->credit + b->per_s * passed, b->per_s * BURST_SECONDS) : 0;
-        if (lacking == QUOTA_RATES && b->credit + b->per_s * overdraft < 0 &&
+        if (lacking == QUOTA_RATES && b->credit + b->per_s * overdraft + spare < 0 &&
             (rate != QUOTA_CORES || (flags & QUOTA_RUNS) != 0))
             lacking = rate;
     }
-    if ((flags & (QUOTA_GOES_FIRST | QUOTA_RUNS)) == QUOTA_GOES_FIRST)
-        return QUOTA_RATES; /* no debt may block a delete, or leave a batch half done */
     q->use.is_limited |= lacking < QUOTA_PACE;
     return lacking;
 }

@@ -18,7 +18,7 @@ enum { QUOTA_NAME_MAX = 100 };
 enum {
     QUOTA_GROWS = 1,      /* a full namespace refuses it */
     QUOTA_RUNS = 2,       /* on a worker, so `cores` applies */
-    QUOTA_GOES_FIRST = 4, /* it may overdraw by a second, so other work cannot shut it out */
+    QUOTA_GOES_FIRST = 4, /* it may overdraw: a repeated call, the rest of a batch, a delete */
 };
 
 #define QUOTA_IS_FULL "the namespace is at its limit of bytes"

@@ -84,6 +84,15 @@ TEST(repeats_of_calls_pass_a_flood_and_deletes_pass_any_debt)
     end();
 }
 
+TEST(rests_of_batches_pass_until_the_debt_exceeds_the_largest_batch)
+{
+    struct quota *q = limit(1, QUOTA_OPS, 100);
+    offer(q, 1000, 0);
+    CHECK_EQ(offer(q, 200000, QUOTA_GOES_FIRST | QUOTA_GROWS), 100100);
+    CHECK_EQ(offer(q, 1000, QUOTA_GOES_FIRST), 1000);
+    end();
+}
+
 TEST(cores_hold_back_only_what_runs_and_bytes_only_what_grows)
 {
     struct quota *q = limit(1, QUOTA_CORES, 0.5);

@@ -80,8 +80,7 @@ void node_quotas_update(struct node *n, struct bytes response)
     struct quotas *all = region_quotas(n->regions);
     uint64_t now = all->updated_at = env_now(n->env);
     double stores = 0;
-    for (size_t i = 0; i < m->store_count;
-         i++) /* a gateway that has connected has no incarnation here */
+    for (size_t i = 0; i < m->store_count; i++) /* a gateway has no incarnation here */
         stores += m->stores[i].desired_state != PD_STORE_REMOVED && m->stores[i].incarnation != 0;
     all->has_weights = false;
     map_for_each(entry, &all->by_ns) {

@@ -345,6 +345,18 @@ static void scan_begin(struct hashed_scan *op)
     fan_out_begin(fan_out);
 }
 
+/* region_admit_scan() does not see the scans under way, which may read on other stores. */
+static err_t admit(struct node_hashed *h, struct region_scan *s)
+{
+    double rate = quota_of(region_quotas(h->node->regions), s->args.ns)->rates[QUOTA_OPS].limit;
+    unsigned rivals = 1;
+    for (struct list *at = h->under_way.next; rate > 0 && at != &h->under_way; at = at->next)
+        rivals += container_of(at, struct fan_out, link)->ns == s->args.ns;
+    if (rate > 0 && rate / rivals < s->args.limit)
+        s->args.limit = rate > rivals ? (uint32_t)(rate / rivals) : 1;
+    return region_admit_scan(h->node->regions, s);
+}
+
 void node_hashed_scan(void *self, struct region_scan *s)
 {
     struct node_hashed *h = self;
@@ -361,7 +373,7 @@ void node_hashed_scan(void *self, struct region_scan *s)
     if (slots.buckets == 0)
         s->rc = node_dropped_meanwhile(s->args.ns, &s->error);
     if (s->rc == ERR_OK && s->context.is_charged)
-        s->rc = region_admit_scan(h->node->regions, s);
+        s->rc = admit(h, s);
     if (s->rc != ERR_OK) {
         s->done(s);
         return;

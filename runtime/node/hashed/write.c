@@ -244,6 +244,13 @@ static void write_ended(struct fan_out *s)
 
 /* ---- Parts -------------------------------------------------------------------------------- */
 
+/* A rate that has let one part of a client's batch pass must not refuse the others. */
+static bool continues_batch(struct fan_out *s)
+{
+    const struct region_write *w = write_of(s)->request;
+    return w->is_charged && (w->continues_batch || (s->rounds > 0 && progress_of(s).done > 0));
+}
+
 static bool find_route(struct fan_out *s, uint32_t item, struct kv_route *ret)
 {
     const struct hashed_write *op = write_of(s);
@@ -319,6 +326,7 @@ static void write_here(struct fan_out_part *p)
                                          .bodies = here->bodies,
                                          .count = p->count,
                                          .deadline = s->deadline,
+                                         .continues_batch = continues_batch(s),
                                          .is_charged = write_of(s)->request->is_charged,
                                          .zone = s->zone,
                                          .done = write_here_done };
@@ -382,10 +390,12 @@ static void encode_request(const struct fan_out_part *p, struct buf *body)
         uint64_t client_hlc = op->commands[p->items[i]].client_hlc;
         hlc = client_hlc > hlc ? client_hlc : hlc;
     }
-    if (hlc != 0) {
-        pb_append_head(body, PB_BATCH_REQUEST_CONTEXT, pb_u64_size(PB_CONTEXT_HLC, hlc));
-        pb_append_u64(body, PB_CONTEXT_HLC, hlc);
-    }
+    bool continues = continues_batch(p->owner);
+    pb_append_head(body, PB_BATCH_REQUEST_CONTEXT,
+                   pb_u64_size(PB_CONTEXT_HLC, hlc) +
+                       pb_u64_size(PB_CONTEXT_CONTINUES_BATCH, continues));
+    pb_append_u64(body, PB_CONTEXT_HLC, hlc);
+    pb_append_u64(body, PB_CONTEXT_CONTINUES_BATCH, continues);
     for (uint32_t i = 0; i < p->count; i++) {
         struct bytes command = op->bodies[p->items[i]];
         uint32_t kind = op->commands[p->items[i]].kind;

@@ -24,27 +24,32 @@ static bool is_redis(const struct procedure_call *c)
     return c->message != NULL && script_app_is_builtin(from_pb(c->message->procedure));
 }
 
-static bool is_word(struct bytes name, const char *word)
+/* The arguments of a Redis call are a session, and then commands (lua/redis/init.lua). Returns the number of these,
+ * and sets `in` to the session. 0: it is another call. */
+static uint32_t count_commands(const struct procedure_call *c, struct bytes *in)
 {
-    return name.len == strlen(word) && strncasecmp((const char *)name.data, word, name.len) == 0;
+    struct msgpack_token list;
+    *in = is_redis(c) ? from_pb(c->message->arguments) : BYTES("");
+    return msgpack_next(in, &list) && list.kind == MSGPACK_LIST && list.count > 1 ? list.count - 1
+                                                                                  : 0;
 }
 
-/* The arguments of a Redis call are a session, and then commands (lua/redis/init.lua). */
 static bool only_deletes(const struct procedure_call *c)
 {
-    struct bytes in = is_redis(c) ? from_pb(c->message->arguments) : BYTES("");
-    struct msgpack_token list, words, name;
-    bool deletes = msgpack_next(&in, &list) && list.kind == MSGPACK_LIST && list.count > 1;
-    for (uint32_t i = 1; deletes && i < list.count; i++) {
-        deletes = msgpack_skip(&in, NULL) == ERR_OK;
+    static const char *const names[] = { "del", "unlink", "flushdb", "flushall" };
+    struct bytes in;
+    struct msgpack_token words, name;
+    uint32_t count = count_commands(c, &in), deletes = 0;
+    for (uint32_t i = 0; i < count && deletes == i && msgpack_skip(&in, NULL) == ERR_OK; i++) {
         struct bytes command = in;
-        deletes = deletes && msgpack_next(&command, &words) && words.kind == MSGPACK_LIST &&
-                  msgpack_next(&command, &name) &&
-                  (name.kind == MSGPACK_STR || name.kind == MSGPACK_BIN) &&
-                  (is_word(name.bytes, "del") || is_word(name.bytes, "unlink") ||
-                   is_word(name.bytes, "flushdb"));
+        bool has_name = msgpack_next(&command, &words) && words.kind == MSGPACK_LIST &&
+                        msgpack_next(&command, &name) &&
+                        (name.kind == MSGPACK_STR || name.kind == MSGPACK_BIN);
+        for (size_t k = 0; has_name && k < sizeof names / sizeof *names; k++)
+            deletes += name.bytes.len == strlen(names[k]) &&
+                       strncasecmp((const char *)name.bytes.data, names[k], name.bytes.len) == 0;
     }
-    return deletes;
+    return count > 0 && deletes == count;
 }
 
 /* A refusal would leave a repeat in doubt, and cost a waiter its place. */
@@ -57,11 +62,8 @@ static unsigned flags_of(const struct procedure_call *c)
 static void pay(struct procedure_call *c)
 {
     struct quota *q = quota_of_call(c);
-    struct bytes arguments = is_redis(c) ? from_pb(c->message->arguments) : BYTES("");
-    struct msgpack_token list; /* of the session and the commands */
-    bool is_pipeline =
-        msgpack_next(&arguments, &list) && list.kind == MSGPACK_LIST && list.count > 1;
-    c->paid.ops = is_pipeline ? list.count - 1 : 1;
+    uint32_t commands = count_commands(c, &(struct bytes){ 0 });
+    c->paid.ops = commands > 0 ? commands : 1;
     c->paid.seconds = c->paid.ops * q->call_seconds;
     quota_charge(q, c->paid.ops, c->paid.seconds);
 }
@@ -99,12 +101,10 @@ void procedure_begin_with_credit(struct procedure_call *c)
     struct quota *q = quota_of_call(c);
     enum quota_rate rate = quota_lacks(q, flags_of(c), env_now(p->node->env));
     bool is_first = pool_held(&p->without_credit.calls, c->ns) == 0 || flags_of(c) != QUOTA_RUNS;
-    if ((rate == QUOTA_RATES && is_first) || p->stopped || !runs_here(c)) {
+    bool has_credit = (rate == QUOTA_RATES && is_first) || p->stopped || !runs_here(c);
+    if (has_credit)
         pay(c);
-        begin(c);
-        return;
-    }
-    if (only_deletes(c)) { /* free of charge, like other deletes beyond a rate */
+    if (has_credit || only_deletes(c)) { /* like other deletes, these add to no debt */
         begin(c);
         return;
     }

@@ -188,6 +188,7 @@ static void propose(struct txn_commit *c, const struct region_info *region)
                                 .count = 1,
                                 .deadline = c->call.request->deadline,
                                 .when_full = !txn_ops_need_space(r->ops, r->count),
+                                .is_charged = !c->is_charged, /* during an election */
                                 .zone = c->call.request->zone,
                                 .done = written };
     err_t rc = command_make_txn(&c->command, &step, &c->encoded, &w->error);
@@ -254,16 +255,16 @@ static bool admit(struct txn_commit *c)
 static err_t charge(struct txn_commit *c, struct err *e)
 {
     const struct txn_request *r = &c->request;
-    bool touches = false, changes = false;
-    for (const struct txn_op *op = r->ops; op < r->ops + r->count; op++)
-        *(op->write == TXN_WRITE_TOUCH ? &touches : &changes) |= op->write != 0;
+    const PbTxnRequest *m = r->message;
+    unsigned flags = m->n_writes > 0 ? QUOTA_GOES_FIRST : 0; /* if all are deletes */
     c->is_charged = true;
-    if (touches && !changes)
+    if (m->n_writes == 1 && m->writes[0]->kind == TXN_WRITE_TOUCH && m->n_checks <= 2 &&
+        !r->has_ranges)
         return ERR_OK;
-    unsigned flags = txn_ops_need_space(r->ops, r->count) ? QUOTA_GROWS
-                     : changes                            ? QUOTA_GOES_FIRST
-                                                          : 0;
-    return region_admit(c->txn->node->regions, r->message->namespace_id, r->count, flags,
+    for (size_t i = 0; i < m->n_writes; i++)
+        flags = m->writes[i]->kind == TXN_WRITE_DELETE ? flags : 0;
+    flags |= txn_ops_need_space(r->ops, r->count) ? QUOTA_GROWS : 0;
+    return region_admit(c->txn->node->regions, m->namespace_id, r->count, flags,
                         &c->write.backoff_ms, e);
 }
 

@@ -610,11 +610,13 @@ static void continue_scan(struct region_wait *w, err_t rc)
     s->done(s);
 }
 
+/* Rows are paid for afterwards. So a page has at most a second of the rate, divided among the reads under way. */
 err_t region_admit_scan(struct region_store *rs, struct region_scan *s)
 {
-    double rate = quota_of(&rs->quotas, s->args.ns)->rates[QUOTA_OPS].limit;
-    if (rate > 0 && rate < s->args.limit)
-        s->args.limit = (uint32_t)rate;
+    double rows = quota_of(&rs->quotas, s->args.ns)->rates[QUOTA_OPS].limit /
+                  (double)(1 + pool_held(&rs->shares.reads, s->args.ns));
+    if (rows > 0 && rows < s->args.limit)
+        s->args.limit = rows > 1 ? (uint32_t)rows : 1;
     return region_admit(rs, s->args.ns, /* ops */ 1, /* flags */ 0, &s->backoff_ms, &s->error);
 }
 

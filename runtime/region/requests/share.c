@@ -107,8 +107,8 @@ static err_t check_quota(struct region_store *rs, struct quota *q, unsigned flag
 /* Deletes always pass. So they add to no debt, or a large cleanup would shut out all other work for long. */
 static void charge_quota(struct quota *q, uint32_t ops, unsigned flags)
 {
-    if (flags != QUOTA_GOES_FIRST || q->rates[QUOTA_OPS].credit >= 0)
-        quota_charge(q, ops, /* seconds */ 0);
+    for (; ops > 0 && (flags != QUOTA_GOES_FIRST || q->rates[QUOTA_OPS].credit >= 0); ops--)
+        quota_charge(q, /* ops */ 1, /* seconds */ 0);
 }
 
 err_t region_admit(struct region_store *rs, uint32_t ns, uint32_t ops, unsigned flags,

@@ -810,6 +810,7 @@ TEST(no_debt_blocks_a_redis_delete)
                  /* seconds */ 0);
     CHECK_CONTAINS(ask_redis("INCR c\r\n"), "-TRYAGAIN");
     CHECK_STR(ask_redis("DEL c\r\n"), ":1\r\n");
+    CHECK_STR(ask_redis("FLUSHALL\r\n"), "+OK\r\n");
     sim_cluster_free(cluster);
 }
 
