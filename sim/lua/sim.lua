@@ -63,8 +63,8 @@ local sim = {}
 
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
   rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string',
-  redis = 'boolean', replay = 'boolean or number' }
-local ADDED_OPTIONS = { distances = 'string', quotas = 'table' }
+  redis = 'boolean', replay = 'boolean or number', quotas = 'table' }
+local ADDED_OPTIONS = { distances = 'string' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }
 
 local function default_seed()
