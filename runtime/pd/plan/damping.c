@@ -213,6 +213,9 @@ unsigned pd_damping_record(struct pd *pd, const struct pd_proposal *p)
         memset(h->departures, 0, sizeof h->departures);
     if (has_new_cause || pd_is_urgent(pd, r, from))
         end_slow_count(h, r);
+    /* A plan may react to a restart before a heartbeat tells of it, so the last returns may have had that cause. */
+    if (h->stores_up != stores_up && h->quick.count < PD_DAMPING_RETURNS)
+        h->quick.count = 0;
     h->version = r->view.version;
     h->stores_up = stores_up;
     h->regions = regions;
