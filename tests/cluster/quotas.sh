@@ -126,6 +126,8 @@ says quotas/users.lua
 node=3 until_says PONG redis ping
 until_says 'User etl has 1 of 1 connections' "$f" cluster alerts
 until_says '1 of 1' "$f" quota list
+"$f" quota list -o json >"$tmp/listed"
+run 0 jq -e '.users[] | select(.user == "root") | .state == "ok"' "$tmp/listed"
 user=root
 run 0 native status
 run 0 redis ping
@@ -183,6 +185,8 @@ mkdir -p "$tmp/clock/procedures"
 echo "return function(tx) tx:schedule('next', 1, 'tick') end" >"$tmp/clock/procedures/tick.lua"
 run 0 "$f" app push "$tmp/clock" -n clock
 run 0 "$f" namespace limit clock --ops-per-s 5
+run 0 "$f" quota list -n clock # a throttle needs no reason
+says " until "
 until_does "$f" call -n clock tick
 until_says true quota clock '.is_limited and .used_ops_per_s < 10'
 run 0 "$f" namespace drop clock --yes

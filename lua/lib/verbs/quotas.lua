@@ -19,7 +19,7 @@ local RAW_COLUMNS = { 'namespace', 'state', 'used_bytes', 'bytes', 'used_ops_per
 ---@field weight? number
 ---@field until_ms number
 ---@field by string
----@field reason string
+---@field reason? string
 
 -- ---- quota list ---------------------------------------------------------------------------------------------------
 
@@ -100,7 +100,8 @@ end
 local function as_text(cli, row)
   local sources, throttle = { row.file }, row.throttle
   if throttle then
-    table.insert(sources, ('%s until %s%s'):format(throttle.by, cli.time(throttle.until_ms), (throttle.reason:gsub('^.', ': %0'))))
+    local why = (throttle.reason or ''):gsub('^.', ': %0')
+    table.insert(sources, ('%s until %s%s'):format(throttle.by, cli.time(throttle.until_ms), why))
   end
   return cli.record(TEXT_COLUMNS, {
     namespace = row.namespace, state = row.state, bytes = use_of(row, 'bytes', cli.size), ops_per_s = use_of(row, 'ops_per_s', amount),

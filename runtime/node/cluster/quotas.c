@@ -181,7 +181,8 @@ void node_quotas_put_usage(struct node *n, struct node_delays *delays, struct bu
         struct bytes name = value_get_bytes(&users->items[i], "name", BYTES(""));
         struct value *row = value_add_map(rows);
         value_put_bytes(value_set(row, "name"), name);
-        value_set_u64(row, "connections", n->hooks->connections_of(n, name));
+        bool is_exempt = node_quotas_connections(n, name, /* e */ NULL) == UINT64_MAX;
+        value_set_u64(row, "connections", is_exempt ? 0 : n->hooks->connections_of(n, name));
     }
     if (has_rows && node_pd_client_version(n->pd_client) >= PD_VERSION_TENANTS)
         must(value_pack(&usage, &packed));
