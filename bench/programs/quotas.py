@@ -103,7 +103,7 @@ async def rates() -> list[str]:
             for load in loads:
                 load.prefixes = prefixes
             served = await served_per_s(loads, SECONDS)
-            print_row(title, *map(round, served),
+            print_row(title, *(round(x) for x in served),
                       verdict(all(abs(x / RATE - 1) <= RATE_TOLERANCE for x in served)))
     return [error for load in loads for error in load.errors()]
 

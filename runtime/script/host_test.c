@@ -151,8 +151,10 @@ TEST(host_policy_run_survives_failed_allocations)
     int failures = 0;
     for (uint64_t failing_allocation = 1;; failing_allocation++) {
         struct script_plan plan;
-        CHECK_OK(script_bundle_build(script_sources_embedded(NULL, (struct bytes){ 0 }), &limits,
-                                     /* stop */ NULL, /* generation */ 1, /* preferred */ NULL,
+        const struct script_bundle given = { .sources =
+                                                 script_sources_embedded(NULL, (struct bytes){ 0 }),
+                                             .generation = 1 };
+        CHECK_OK(script_bundle_build(&given, &limits, /* stop */ NULL,
                                      /* params */ NULL, /* old */ NULL, &b, &e),
                  e);
         b->state->fail_at = b->state->allocations + failing_allocation;

@@ -222,7 +222,7 @@ local function intended_guards(rule)
   local given, guards = rule.given.intended, {}
   if not given then return nil end
   for _, module in ipairs(modules 'guards') do guards[module:sub(#'guards.' + 1)] = true end
-  local names = type(given) == 'table' and given or { given }
+  local names = type(given) == 'table' and given or { given } ---@cast names string[]
   for _, name in ipairs(names) do
     if not guards[name] then files.fail(rule, 'intended', ('there is no guard %s: %s'):format(show(name), suggest(name, guards))) end
   end

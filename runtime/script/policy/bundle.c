@@ -832,20 +832,9 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
     return rc;
 }
 
-err_t script_bundle_build(struct script_sources *sources, const struct script_limits *limits,
-                          const struct script_stop *stop, uint64_t generation,
-                          const char *preferred, const struct value *params,
+err_t script_bundle_build(const struct script_bundle *given, const struct script_limits *limits,
+                          const struct script_stop *stop, const struct value *params,
                           struct script_bundle *old, struct script_bundle **ret, struct err *e)
-{
-    const struct script_bundle given = {
-        .sources = sources, .generation = generation, .preferred = preferred, .required = params
-    };
-    return script_bundle_complete(&given, limits, stop, params, old, ret, e);
-}
-
-err_t script_bundle_complete(const struct script_bundle *given, const struct script_limits *limits,
-                             const struct script_stop *stop, const struct value *params,
-                             struct script_bundle *old, struct script_bundle **ret, struct err *e)
 {
     const struct script_state_config config = { .memory_bytes = limits->memory_bytes,
                                                 .instructions = limits->instructions,

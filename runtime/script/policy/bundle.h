@@ -22,7 +22,7 @@ struct script_bundle {
     uint64_t generation;   /* 1: loaded at the start of the node; each successful reload adds 1 */
     struct buf *printed;   /* as in struct script_config */
     bool is_check;         /* `printed` keeps the lines of a dry run that has succeeded */
-    const char *preferred; /* argument of script_bundle_build(), while that runs; then NULL */
+    const char *preferred; /* only while script_bundle_build() runs; then NULL */
     /* Likewise. Its keys are the scripts and rules that must exist; parameters of other missing ones are ignored. */
     const struct value *required;
     /* Lua instructions that the dry run has used, and number of its proposals; `policy check` shows both */
@@ -52,7 +52,8 @@ struct script_bundle {
     uint64_t revision, revision_stamp;
 };
 
-/* Builds and checks a bundle. Takes over one reference to `sources`, also on failure. These may be NULL:
+/* Builds and checks a bundle from the fields of `given` up to `required`. Takes over one reference to its `sources`,
+ * also on failure. These may be NULL:
  *
  *   preferred  the name of a file. If it has a placement policy, that policy runs instead of pd.lua
  *   params     the parameters in the config: script -> name -> number, boolean or bytes
@@ -60,18 +61,11 @@ struct script_bundle {
  *
  * ERR_INVALID_ARGUMENT: a parameter does not fit the schema of its script. ERR_SCRIPT, ERR_BUDGET, ...: `e` says why,
  * and in which line if that is known. */
-MUST_USE err_t script_bundle_build(struct script_sources *sources,
+MUST_USE err_t script_bundle_build(const struct script_bundle *given,
                                    const struct script_limits *limits,
-                                   const struct script_stop *stop, uint64_t generation,
-                                   const char *preferred, const struct value *params,
+                                   const struct script_stop *stop, const struct value *params,
                                    struct script_bundle *old, struct script_bundle **ret,
                                    struct err *e);
-/* The same for a bundle whose fields up to `required` are given. */
-MUST_USE err_t script_bundle_complete(const struct script_bundle *given,
-                                      const struct script_limits *limits,
-                                      const struct script_stop *stop, const struct value *params,
-                                      struct script_bundle *old, struct script_bundle **ret,
-                                      struct err *e);
 void script_bundle_free(struct script_bundle *b); /* NULL is allowed */
 
 /* Returns the number of the first line that sets `field`, such as "kind = ..."; 1 if no line does. */

@@ -259,7 +259,7 @@ err_t script_check(struct env *env, const char *path, const struct script_limits
                                          .preferred = file,
                                          .required = params };
     if (rc == ERR_OK)
-        rc = script_bundle_complete(&given, limits, /* stop */ NULL, params, /* old */ NULL, &b, e);
+        rc = script_bundle_build(&given, limits, /* stop */ NULL, params, /* old */ NULL, &b, e);
     struct buf periodic = { 0 };
     if (rc == ERR_OK)
         rc = script_periodic_check(b->sources, limits, /* stop */ NULL, &periodic, e);

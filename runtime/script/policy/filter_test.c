@@ -120,8 +120,10 @@ static struct script_bundle *build_bundle(void)
             "if view.region_count ~= %d then return {} end\nlocal matched = 0\n%s end }",
             (int)reference.len, (const char *)reference.data, REGIONS, body),
         ERR_OK);
-    CHECK_OK(script_bundle_build(script_sources_embedded("pd.lua", buf_bytes(&text)), &limits,
-                                 /* stop */ NULL, /* generation */ 1, /* preferred */ NULL,
+    const struct script_bundle given = { .sources =
+                                             script_sources_embedded("pd.lua", buf_bytes(&text)),
+                                         .generation = 1 };
+    CHECK_OK(script_bundle_build(&given, &limits, /* stop */ NULL,
                                  /* params */ NULL, /* old */ NULL, &bundle, &e),
              e);
     buf_free(&reference);

@@ -86,10 +86,10 @@ err_t script_revision_build(const struct script_build *how, struct script_source
                                          .printed = how->host->config.printed,
                                          .required = required };
     uint64_t stamp = pd_revision_stamp(how->revision);
-    err_t rc = script_bundle_complete(&given, limits, how->stop, params, how->old, ret, e);
+    err_t rc = script_bundle_build(&given, limits, how->stop, params, how->old, ret, e);
     /* The state of a broken policy must not keep out the revision that replaces it. */
     if (rc != ERR_OK && how->old != NULL && how->old->revision_stamp != stamp)
-        rc = script_bundle_complete(&given, limits, how->stop, params, /* old */ NULL, ret, e);
+        rc = script_bundle_build(&given, limits, how->stop, params, /* old */ NULL, ret, e);
     else
         script_sources_release(sources);
     value_free(required);

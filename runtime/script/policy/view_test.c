@@ -135,10 +135,10 @@ static struct script_plan run(const char *body, uint64_t decision)
         "return { api = 1, name = 'pd', version = '1', kind = 'placement', plan = function(view)\n"
         "if view.region_count ~= 5 then return {} end\n%s\nend }",
         body);
-    CHECK_OK(script_bundle_build(script_sources_embedded("pd.lua", BYTES(text)), &limits,
-                                 /* stop */ NULL, /* generation */ 1,
-                                 /* preferred */ NULL, /* params */ NULL, /* old */ NULL, &bundle,
-                                 &e),
+    const struct script_bundle given = { .sources = script_sources_embedded("pd.lua", BYTES(text)),
+                                         .generation = 1 };
+    CHECK_OK(script_bundle_build(&given, &limits, /* stop */ NULL, /* params */ NULL,
+                                 /* old */ NULL, &bundle, &e),
              e);
     script_policy_plan(bundle, /* stop */ NULL, view, &plan);
     script_bundle_free(bundle);
