@@ -262,7 +262,7 @@ end
 local function check_guards(add, report)
   if report.trial_left_ms then
     local how_long = report.trial_left_ms > 0 and 'for at least another ' .. duration(report.trial_left_ms)
-      or 'beyond its time, because a guard suspects harm or splits are held back'
+      or 'beyond its time, because a guard suspects harm or splits are held back, or a failure may hide harm'
     add('note', ('The policy is on trial %s.'):format(how_long),
       'Splits are rationed, and a guard that finds harm rolls the policy back:', 'policy guards')
   end

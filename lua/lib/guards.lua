@@ -16,6 +16,7 @@ local trials = require 'lib.guards.trial'
 
 local REPORTS_MS = 15000  -- until a new PD leader knows the leaders, and which stores are down
 local MISSED_MS = 45000   -- and until it has looked for changes that were not counted
+local RECOVERY_MS = 150000 -- until rates, latencies and the ages of regions can show harm again
 local RENEW_MS = 86400000 -- `before` gets no older while all is well
 local UNDONE_MS, BY_HAND_MAX = 3600000, 64
 local NEW_CLUSTER_REGIONS = 6
@@ -151,6 +152,16 @@ local function count_missed(view, memory, now, protect)
   if not next(gains) then return end
   local ok, changes = protect(function() return require('lib.guards.missed')(view, gains) end)
   if ok then causes.count(memory.tally, changes, now) end
+end
+
+--- Returns true if harm may be hidden, because the PD leader or the usable stores have changed since the baseline.
+---@param view kv.View
+---@param memory kv.GuardMemory
+---@param now kv.Facts|kv.FactsNow
+---@return boolean
+local function may_hide_harm(view, memory, now)
+  local disturbed_at = math.max(now.at_ms - view.session_ms, memory.tally.calm_at)
+  return disturbed_at > memory.before.at_ms and (now.at_ms - disturbed_at < RECOVERY_MS or now.has_unjudged_rules == true)
 end
 
 --- Notes since when a guard returns the text. Returns the text once it has lasted.
@@ -292,7 +303,7 @@ return function(view, question, digest, paths, protect, isolate, checksums)
     for i in ipairs(run.guards) do rows[i] = ask_guard(i) end
     trials.excuse(memory, rows)
     if memory.earlier then follow_earlier(run, memory, rows, now) end
-    if memory.trial and view.pause_ms == 0 then trials.advance(memory, question, run.error ~= nil) end
+    if memory.trial and view.pause_ms == 0 then trials.advance(memory, question, run.error ~= nil or may_hide_harm(view, memory, now)) end
   elseif memory.before.at_ms == now.at_ms and now.leaders == now.regions and now.ops_per_s > 0 then
     interview(run, memory, now) -- the reports are complete already, as in a preview: this completes `before`
   end

@@ -81,6 +81,7 @@ function modules(folder) end
 ---@field unsplit? kv.Unsplit[] some regions that are over max_bytes or max_ops
 ---@field unrepaired? kv.Unrepaired a region that the policy of the baseline would have repaired by now
 ---@field unmet_rules? kv.UnmetRule[]
+---@field has_unjudged_rules? boolean a new hard rule does not hold, while a store is away or leaders move
 
 ---@class kv.ZoneFacts the callers of a scope in one zone. A time is a mean; 0: no such requests, or no store in the zone
 ---@field bytes number of the voters in this zone

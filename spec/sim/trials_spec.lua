@@ -55,6 +55,38 @@ local function split_users()
   c:settle()
 end
 
+describe('a failover of the PD leader', function()
+  it('does not let a hard rule pass that cannot hold, however long the store is away', function()
+    c:run(30)
+    push("return { scope = { prefix = 'user' }, may_hold = function(store) return store.labels.zone ~= 'c' end }", 60000)
+    c:run(15)
+    local leader = c:regions()[1].leader
+    c:kill(leader)
+    c:run(220)
+    assert.matches('^goes on', trial_status())
+    c:start(leader)
+    wait_for(trial_status, 'failed its trial: guard goals', 300)
+  end)
+
+  it('delays a good trial until the guards can see again, and keeps the alert of a region that cannot split', function()
+    c:close()
+    c = sim.cluster { params = { split = { max_bytes = 16384 } },
+      rules = { r = "return { scope = { prefix = 'user' }, split_key = function() return nil end }" } }
+    c:run(30)
+    c:load { keys = 100, bytes = 4000, seconds = 20 }
+    wait_for(alerts, 'stays unmet', 300)
+    restart_pd_leader()
+    c:run(40)
+    assert.matches('stays unmet', alerts())
+    set(0.4, 60000)
+    c:run(15)
+    restart_pd_leader()
+    c:run(90)
+    assert.matches('^goes on', trial_status())
+    wait_for(trial_status, '^passed', 120)
+  end)
+end)
+
 describe('a trial that continues another one', function()
   it('fails for the harm of the first, also under a new PD leader, and restores their baseline', function()
     split_users()

@@ -12,6 +12,7 @@ local goals = {}
 
 local EXAMINED_MAX, RULES_MAX, FOUND_MAX = 64, 50, 16
 local ACTIVE_MS = 30000 -- a policy that has made such a change lately is still at work
+local LOADED_MS = 5000  -- until a new PD leader has read the regions
 local BACKLOG = 16      -- so many splits may have to wait for a later plan
 local RAISED_BYTES_MAX, RAISED_OPS_MAX = 8, 2 -- times the limit of the baseline: a higher new limit is taken for none
 local REDIS_KEY_REGIONS = 8 -- as in passes/splits.lua
@@ -20,6 +21,7 @@ local PATIENCE_MAX_MS = 3600000 -- a longer new wait for a store that is down is
 ---@class kv.Inspection
 ---@field view kv.View
 ---@field rules kv.Rules
+---@field before kv.Facts
 ---@field earlier kv.Settings  those of the baseline
 ---@field now kv.FactsNow
 ---@field intents? kv.Intents
@@ -73,6 +75,14 @@ end
 
 -- ---- Splits ----
 
+--- A new PD leader counts the ages of all regions from its start. Those are at least as old as the policy's last split.
+---@param region kv.Region
+---@return number
+function inspection:age_ms(region)
+  if region.age_ms < self.view.session_ms - LOADED_MS then return region.age_ms end
+  return math.max(region.age_ms, math.min(self:idle_ms 'splits', self.now.at_ms - self.before.at_ms))
+end
+
 ---@param region kv.Region
 ---@param params table  those of split.lua
 ---@return kv.Unsplit?
@@ -83,7 +93,7 @@ function inspection:unsplit(region, params)
     return is_accepted and prefs[name] or math.min(prefs[name] or params[name], factor * self.earlier[name])
   end
   local is_redis = region.namespace and self.view.namespaces[region.namespace].mode:find '^redis:'
-  local found = { region = tostring(region.id), bytes = region.bytes, age_ms = region.age_ms,
+  local found = { region = tostring(region.id), bytes = region.bytes, age_ms = self:age_ms(region),
     ops_per_s = region.bytes >= params.min_bytes and region.reads_per_s + region.writes_per_s or 0,
     max_bytes = limit('max_bytes', RAISED_BYTES_MAX) * (is_redis and REDIS_KEY_REGIONS or 1), max_ops = limit('max_ops', RAISED_OPS_MAX) }
   if found.bytes <= found.max_bytes and found.ops_per_s <= found.max_ops or intent.covers(self.rules, region.start_key, 'splits') then
@@ -170,38 +180,50 @@ function inspection:intends_unmet(name)
   return intent.excuses(self.intents.goals, { name = 'rule ' .. name, is_rule = true } --[[@as table]])
 end
 
---- Returns the rules that do not hold, although nothing moves any more.
+--- Returns regions that break a hard rule which has changed.
 ---@return kv.UnmetRule[]
-function inspection:unmet_rules()
-  local found, is_whole = {}, true
-  if self:idle_ms('moves', 'transfers') < ACTIVE_MS or self.view:regions { moving = true, limit = 1 } () then return found end
-  for _, store in pairs(self.now.stores) do is_whole = is_whole and store.usable end
-  for _, search in ipairs(is_whole and {
+function inspection:broken_rules()
+  local found = {}
+  for _, search in ipairs {
     { filter = 'misplaced', text = 'has a replica where it must not be', 'may_hold', 'may_learn', 'isolate', 'min_per', 'max_per' },
     { filter = 'misled', text = 'has its leader where it must not be', 'may_lead' },
     { filter = 'unhealthy', text = 'does not get the replicas that it should have', 'voters', 'learners' },
-  } or {}) do
+  } do
     for region in self.view:regions { [search.filter] = true, quorum = true, limit = FOUND_MAX } do
       local cause = not region.forced and self:if_changed(self:rule_with(region, unpack(search)))
       found[#found + 1] = cause and { text = ('region %s %s'):format(tostring(region.id), search.text), cause = cause } or nil
     end
   end
+  return found
+end
+
+--- Returns the rules that do not hold, although nothing moves any more.
+---@return kv.UnmetRule[]
+---@return boolean has_unjudged  a new hard rule does not hold, and it is not known yet whether it can
+function inspection:unmet_rules()
+  local is_whole = true
+  for _, store in pairs(self.now.stores) do is_whole = is_whole and store.usable end
+  if is_whole and self:idle_ms 'moves' < ACTIVE_MS then return {}, false end
+  local broken = self:broken_rules()
+  if self:idle_ms('moves', 'transfers') < ACTIVE_MS or self.view:regions { moving = true, limit = 1 } () then return {}, #broken > 0 end
+  local found = is_whole and broken or {}
   for name, text in pairs(self.view.trace.unmet_rules or {}) do
     local counts = #found < FOUND_MAX and not self:intends_unmet(name)
     found[#found + 1] = counts and { text = ('rule %s is not met: %s'):format(name, text) } or nil
   end
-  return found
+  return found, not is_whole and #broken > 0
 end
 
---- Adds `unsplit`, `unrepaired` and `unmet_rules` to the facts. A paused policy owes nothing.
+--- Adds `unsplit`, `unrepaired`, `unmet_rules` and `has_unjudged_rules` to the facts. A paused policy owes nothing.
 ---@param rules kv.Rules
 ---@param before kv.Facts
 ---@param now kv.FactsNow
 ---@param has_held_splits boolean
 function goals.add(rules, before, now, has_held_splits)
   if rules.view.pause_ms > 0 then return end
-  local self = setmetatable({ view = rules.view, rules = rules, earlier = before.settings, now = now }, inspection)
-  now.unsplit, now.unrepaired, now.unmet_rules = self:all_unsplit(has_held_splits), self:unrepaired(), self:unmet_rules()
+  local self = setmetatable({ view = rules.view, rules = rules, before = before, earlier = before.settings, now = now }, inspection)
+  now.unsplit, now.unrepaired = self:all_unsplit(has_held_splits), self:unrepaired()
+  now.unmet_rules, now.has_unjudged_rules = self:unmet_rules()
 end
 
 return goals

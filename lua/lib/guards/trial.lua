@@ -59,7 +59,7 @@ end
 --- Counts the time of a trial. It has overtime while a guard suspects harm, some may be hidden, or a rollback is due.
 ---@param memory kv.GuardMemory
 ---@param question kv.GuardQuestion
----@param lacks_facts boolean  the guards could not see the scopes
+---@param lacks_facts boolean  the guards could not see the scopes, or a failure may hide harm from them
 function trial.advance(memory, question, lacks_facts)
   local running, passed_ms = assert(memory.trial), math.min(question.passed_ms, PASSED_MAX_MS)
   local is_open = next(memory.since) or next(memory.found) or question.has_held_splits or lacks_facts
