@@ -298,6 +298,7 @@ describe('the files of quotas/', function()
     { "namespace = 'shop', weight = 0", 'weight must be a number from 0.01 to 100' },
     { "namespace = 'shop', connections = 5", 'connections is a limit for a user, not for a namespace' },
     { "namespace = 'shop', bytes = 5, intended = true", 'intended must be the name of a guard' },
+    { "namespace = 'shop', bytes = 5, intended = 'refusal'", 'there is no guard "refusal": did you mean "refusals"' },
     { "{ namespace = 'a', bytes = 5 }, { namespace = 'b' }", 'the quota for "b" has no limit' },
     { "user = 'etl', bytes = 5", 'bytes is a limit for a namespace, not for a user' },
     { "user = 'etl', namespace = 'shop', bytes = 5", 'either a namespace or a user' },

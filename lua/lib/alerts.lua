@@ -289,7 +289,9 @@ end
 ---@param all table  the result of policy.rules
 local function check_rules(add, all)
   local other, shown = (all.other_rules_on or {})[1], 0
-  if is_set(all.held) then
+  if is_set(all.held) and is_set(all.rolled_back) then
+    add('warning', ('The hard rules of the undone revision stay in force: %s.'):format(all.held), 'To see them:', 'policy rules')
+  elseif is_set(all.held) then
     add('warning', ('New rules are not in force: %s.'):format(all.held), 'The earlier rules hold meanwhile:', 'policy rules')
   elseif other then
     add('warning', ('Store %s has other rules than those in force.'):format(tostring(other)),

@@ -139,6 +139,24 @@ local function check_names(given, where)
   end
 end
 
+--- Returns the set of the guards that `intended` names.
+---@param intended? string|string[]
+---@param where fun(field: string): string
+---@return table<string, true>
+local function intended_guards(intended, where)
+  local named, guards = {}, {}
+  for _, module in ipairs(intended and modules 'guards' or {}) do guards[module:sub(#'guards.' + 1)] = true end
+  for _, name in ipairs(type(intended) == 'table' and intended or { intended }) do
+    local meant = not guards[name] and files.nearest(name, guards, 2)
+    if not guards[name] then
+      fail(where 'intended', 'there is no guard %s: %s', fields.show(name),
+        meant and ('did you mean "%s"?'):format(meant) or "a quota that is meant to slow a tenant down says 'refusals'")
+    end
+    named[name] = true
+  end
+  return named
+end
+
 ---@param given any
 ---@param file string
 ---@param text string  of the file
@@ -152,7 +170,7 @@ local function check_quota(given, file, text)
   end
   local kind, other_kind = 'namespace', 'user'
   if given.user ~= nil then kind, other_kind = other_kind, kind end
-  local subject, limits, intends = given[kind], {}, {}
+  local subject, limits = given[kind], {}
   for _, field in ipairs { kind, 'intended' } do
     if not fields.quota[field].fits(given[field]) then
       fail(where(field), '%s must be %s, not %s', field, fields.quota[field].what, fields.show(given[field]))
@@ -172,7 +190,7 @@ local function check_quota(given, file, text)
     end
   end
   if not next(limits) then fail(where(kind), 'the quota for %s has no limit', fields.show(subject)) end
-  for _, guard in ipairs(type(given.intended) == 'table' and given.intended or { given.intended }) do intends[guard] = true end
+  local intends = intended_guards(given.intended, where)
   return { file = file, kind = kind, subject = subject, limits = limits, intends = intends, where = where,
     matches = families.is_pattern(subject) and families.matcher(subject) or nil }
 end

@@ -161,6 +161,9 @@ local limit_args = {
 ---@return string?
 local function mistake_in(arguments)
   local has_limit = arguments.ops_per_s or arguments.cores or arguments.weight
+  if (arguments.name or ''):find '[*?]' then
+    return 'a throttle takes the name of one namespace. To limit all that match a pattern, push a file in quotas/ with that pattern'
+  end
   if arguments.lift then
     return (has_limit or arguments.duration) and '--lift ends the whole throttle. To change it, leave out --lift, and give all new limits'
   end
