@@ -23,11 +23,13 @@ enum { DEFAULT = 1, TENANT = SIDE_NS_APPS, NEIGHBOUR = SIDE_NS_SOLO, TRIES = 4, 
 enum kind { PUT, DELETE, GET, SCAN, TXN, READ, CALL, TIMER, TOUCH, SHRINK, KINDS };
 static const char *const names[] = { "put",  "delete", "get",   "scan",  "txn",
                                      "read", "call",   "timer", "touch", "shrink" };
+static const char timer_source[] =
+    "return function(tx, key, value, left) left = left or 400 tx:put(key, value) "
+    "if left > 0 and not tx:get('qstop') then tx:schedule(key, 0, 'timer', key, value, "
+    "left - 1) end end";
 static const char *const app[KINDS] = {
     [CALL] = "return function(tx, key, value) tx:put(key, value) end",
-    [TIMER] = "return function(tx, key, value, left) left = left or 400 tx:put(key, value) "
-              "if left > 0 and not tx:get('qstop') then tx:schedule(key, 0, 'timer', key, value, "
-              "left - 1) end end",
+    [TIMER] = timer_source,
     [SHRINK] = "return function(tx, key) tx:delete(key) end",
 };
 static const struct {
