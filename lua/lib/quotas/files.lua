@@ -147,7 +147,7 @@ local function intended_guards(intended, where)
   local named, guards = {}, {}
   for _, module in ipairs(intended and modules 'guards' or {}) do guards[module:sub(#'guards.' + 1)] = true end
   for _, name in ipairs(type(intended) == 'table' and intended or { intended }) do
-    local meant = not guards[name] and files.nearest(name, guards, 2)
+    local meant = not guards[name] and files.nearest(tostring(name), guards, 2)
     if not guards[name] then
       fail(where 'intended', 'there is no guard %s: %s', fields.show(name),
         meant and ('did you mean "%s"?'):format(meant) or "a quota that is meant to slow a tenant down says 'refusals'")
