@@ -83,6 +83,7 @@ static const struct {
     { "net.cut", "ao" },
     { "namespace.create", "ao" },
     { "namespace.alter", "ao" },
+    { "namespace.limit", "ao" },
     { "namespace.history", "ao" },
     { "assertion.reindex", "ao" },
     { "store.drain", "ao" },
