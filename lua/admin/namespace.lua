@@ -66,7 +66,7 @@ local POLL_MS, POLLS_MAX = 250, 480 -- without progress
 ---@return table<string, true>
 local function known_problems(cli)
   local known = {}
-  for _, problem in ipairs(cli.call('policy.pending').problems or {}) do known[problem.text] = true end
+  for _, problem in ipairs(cli.call('policy.pending', { problems = true }).problems or {}) do known[problem.text] = true end
   return known
 end
 
@@ -76,7 +76,7 @@ end
 ---@param known table<string, true>  known_problems() before it was created
 local function wait_for_rules(cli, id, known)
   local fewest, polls = math.huge, 0
-  local pending = cli.call('policy.pending', { namespace = id })
+  local pending = cli.call('policy.pending', { namespace = id, problems = true })
   while pending.waits_for do
     if (pending.regions or math.huge) < fewest then fewest, polls = pending.regions, 0 end
     if polls == POLLS_MAX then
@@ -84,7 +84,7 @@ local function wait_for_rules(cli, id, known)
         .. 'See flotilla policy rules', pending.waits_for)
     end
     cli.sleep(POLL_MS, 'waiting for ' .. pending.waits_for)
-    pending, polls = cli.call('policy.pending', { namespace = id }), polls + 1
+    pending, polls = cli.call('policy.pending', { namespace = id, problems = true }), polls + 1
   end
   for _, problem in ipairs(pending.problems or {}) do
     if not known[problem.text] then

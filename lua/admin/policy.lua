@@ -88,8 +88,9 @@ end
 --- Says what must happen before rows are written. A rule that cannot hold, or was overridden by hand, is not waited for.
 ---@param answer table  the result of the request policy.rules
 ---@param namespace integer  the id of the newest namespace that gets rows
+---@param with_problems? boolean
 ---@return { waits_for: string?, regions: integer?, warning: string?, problems: { text: string, is_broken: boolean }[]? }
-local function pending(answer, namespace)
+local function pending(answer, namespace, with_problems)
   if not answer.in_force then
     return { waits_for = 'the rules to come into force' .. (answer.held and ': ' .. answer.held or '') }
   elseif answer.namespaces and answer.namespaces < math.max(answer.namespaces_now, namespace) then
@@ -97,7 +98,7 @@ local function pending(answer, namespace)
   end
   local regions, first, warning, problems = 0, nil, nil, {}
   for _, rule in ipairs(answer.rules) do
-    if rule.problem then
+    if rule.problem and with_problems then
       table.insert(problems, { text = ('rule %s cannot hold: %s'):format(rule.name, rule.problem), is_broken = rule.regions > 0 })
     end
     if not rule.problem and rule.regions > rule.forced then
@@ -157,10 +158,11 @@ line, and the command exits with 1.
   {
     name = 'policy.pending', request = 'policy.rules', command = false, -- a restore waits with it
     doc = 'What must happen until new rows reach only the stores that the rules allow.',
-    args = { { name = 'namespace', type = 'integer', default = 1, doc = 'the id of a namespace that was just created' } },
+    args = { { name = 'namespace', type = 'integer', default = 1, doc = 'the id of a namespace that was just created' },
+      { name = 'problems', type = 'boolean', doc = 'also list the rules that cannot hold' } },
     run = function(arguments, host)
       local ok, answer = pcall(host.call, 'policy.rules')
-      if ok then return pending(answer, arguments.namespace) end
+      if ok then return pending(answer, arguments.namespace, arguments.problems) end
       if not tostring(answer):find('no command of that name', 1, true) then error(answer, 0) end
       return { regions = 0 } -- the PD leader is too old for rules
     end,
