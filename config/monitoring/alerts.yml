@@ -126,6 +126,13 @@ groups:
         annotations:
           summary: "One of 100 syncs of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or longer."
           help: "Look for other programs that write to this disk. Slow syncs add latency, because every write waits for a sync on a majority of its replicas."
+      - alert: FlotillaFileUnreadable
+        expr: flotilla_disk_unreadable > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read a data file."
+          help: "`flotilla cluster alerts` names the file. Check the disk with `dmesg`, and delete nothing: the error may pass. See docs/reference/troubleshooting.md#read-errors."
       - alert: FlotillaFileDamaged
         expr: flotilla_disk_recent_damages > 0
         labels: { severity: warning }

@@ -65,6 +65,7 @@ UNPROTECTED = 'pd_repository_unprotected{repository="s3"}'
 HEALTHY: Series = {
     **dict.fromkeys("""
         pd_is_leader pd_drives pd_regions_without_leader pd_regions_degraded
+        disk_unreadable
         pd_regions_in_maintenance disk_full disk_recent_damages replicas_damaged engine_stalled
         clock_suspect clock_jumps_total replicas_differing_total policy_plans_failed_total
         script_budget_breaches_total pd_policy_rolled_back pd_policy_harms pd_rules_cannot_hold
@@ -137,6 +138,7 @@ CASES = [
     of_node('DiskFull', {'disk_full': 1}),
     of_node('DiskFills', {'disk_available_bytes': 9}),
     of_node('DiskSlow', {FAST_SYNCS: rising(90)}),
+    of_node('FileUnreadable', {'disk_unreadable': 1}),
     of_node('FileDamaged', {'disk_recent_damages': 1}),
     of_node('ReplicasDamaged', {'replicas_damaged': 1}),
     of_node('EngineStalled', {'engine_stalled': 1}),

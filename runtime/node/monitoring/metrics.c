@@ -319,6 +319,8 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
     const char *cause;
     gauge(s, "flotilla_disk_recent_damages", "how often files were damaged within the last day",
           storage_salvages(n->store, &cause));
+    gauge(s, "flotilla_disk_unreadable", "1 while a data file cannot be read",
+          storage_is_in_doubt(n->store, NULL));
 }
 
 static void add_repositories(const struct pd *pd, const struct metrics_sink *s)
