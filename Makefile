@@ -14,6 +14,7 @@ help:
 	@echo "make check LAYER=storage   only the quick tests of one layer"
 	@echo "make test-deep   MINUTES=60: kills, power cuts, seeds, fuzzing, for as long as told"
 	@echo "make endurance   MINUTES=30: three real stores age by a year; no cost may keep rising"
+	@echo "make endurance MODE=release   two hours of all features at once, from the packages, with an upgrade and faults"
 	@echo "make soak        HOURS=1: fresh seeds of the simulators on all cores; keeps those that fail"
 	@echo "make soak-coverage   ten CPU minutes of them: what never ran on the path of data"
 	@echo "make test-mutations  known bugs, compiled in one by one: who notices"
@@ -61,8 +62,13 @@ test-system: deps-test
 test-deep: deps-test
 	@scripts/test-deep.sh $(or $(MINUTES),60)
 
+ifeq ($(MODE),release)
+endurance: deps-test build
+	@tests/endurance/release/run.sh $(MINUTES)
+else
 endurance: deps-smoke build
 	@tests/isolated.sh tests/endurance/run.sh $(MINUTES)
+endif
 
 soak: deps
 	@JOBS=$(JOBS) scripts/soak.sh $(HOURS)

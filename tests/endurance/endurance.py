@@ -7,6 +7,7 @@ import shutil
 import signal
 import sys
 import tempfile
+from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
 
@@ -51,8 +52,7 @@ class Run:
             if workload.regions:
                 (rules / f"{workload.name}.lua").write_text(FIXED_REGIONS % workload.name)
             if workload.quota:
-                (quotas / f"{workload.name}.lua").write_text(
-                    f"return {{ namespace = '{workload.name}', {workload.quota} }}")
+                (quotas / f"{workload.name}.lua").write_text(workload.quota_file())
         await self.cluster.start(OPTIONS % (workloads.Neighbour.POLLS_MAX, rules.parent))
         for workload in self.workloads:
             db = await self.cluster.connect()
@@ -141,19 +141,24 @@ class Run:
             sys.exit("FAILED: " + "; ".join(faults))
 
 
+def run_in_folder(plan: Plan,
+                  run: Callable[[Path, contextlib.ExitStack], Coroutine[None, None, None]]) -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    folder = Path(tempfile.mkdtemp(prefix="flotilla-endurance-"))
+    print(f"{plan.minutes:g} minutes; data and logs are in {folder}, and stay after a failure")
+    with contextlib.ExitStack() as cleanup:
+        asyncio.run(run(folder, cleanup))
+    shutil.rmtree(folder)
+    print("passed")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="tests/endurance/run.sh")
     parser.add_argument("minutes", type=float, nargs="?", default=FULL_MINUTES)
     plan = Plan(parser.parse_args().minutes)
     if not plan.minutes >= 0.1:
         parser.error("a run needs at least 0.1 minutes")
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    folder = Path(tempfile.mkdtemp(prefix="flotilla-endurance-"))
-    print(f"{plan.minutes:g} minutes; data and logs are in {folder}, and stay after a failure")
-    with contextlib.ExitStack() as cleanup:
-        asyncio.run(Run(plan, folder, cleanup).run())
-    shutil.rmtree(folder)
-    print("passed")
+    run_in_folder(plan, lambda folder, cleanup: Run(plan, folder, cleanup).run())
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ import socket
 import subprocess
 from collections import Counter
 from pathlib import Path
+from typing import Any
 
 import flotilla
 from waiting import PATIENCE_SECONDS, PROGRAM, Failure, command, eventually, require, retried
@@ -28,11 +29,11 @@ def free_address() -> str:
 class Process:
     """A run of the program in the background, which appends its output to a file."""
 
-    def __init__(self, log: Path, *arguments: object) -> None:
+    def __init__(self, log: Path, *arguments: object, program: object = PROGRAM) -> None:
         self.log = log
         with log.open("a") as output:
             self.child = subprocess.Popen(
-                [PROGRAM, *map(str, arguments)], stdout=output, stderr=output)
+                list(map(str, [program, *arguments])), stdout=output, stderr=output)
 
     def quote_log(self) -> str:
         """For the message of a failure, because CI does not keep the file."""
@@ -61,11 +62,11 @@ class Process:
     def descriptors(self) -> int:
         return len(os.listdir(self.proc("fd")))
 
-    async def stop(self, how: signal.Signals) -> None:
+    async def stop(self, how: signal.Signals, clean: int = 0) -> None:
         self.require_running()
         self.child.send_signal(how)
         code = await asyncio.to_thread(self.child.wait, PATIENCE_SECONDS)
-        if code != 0 and how != signal.SIGKILL:
+        if code != clean and how != signal.SIGKILL:
             raise Failure(f"a stop has ended with {code}. {self.quote_log()}")
 
     def kill(self) -> None:
@@ -79,6 +80,7 @@ class Store:
     def __init__(self, folder: Path, address: str, cleanup: contextlib.ExitStack) -> None:
         self.folder, self.address, self.cleanup = folder, address, cleanup
         self.config = folder.with_suffix(".lua")
+        self.credentials: dict[str, Any] = {}  # options of connect()
         self.earlier_usage = Counter[str]()  # of the processes that have ended
         self.restarting = asyncio.Lock()
 
@@ -96,7 +98,7 @@ class Store:
     async def metric(self, name: str) -> int:
         async def ask() -> int:
             self.process.require_running()
-            async with flotilla.connect_async(self.address) as db:
+            async with flotilla.connect_async(self.address, **self.credentials) as db:
                 return int((await db.admin("metrics", prefix="flotilla_" + name))[0]["value"])
 
         return await eventually(ask, (flotilla.Error,))
@@ -117,6 +119,8 @@ class Store:
 
 
 class Cluster:
+    program = PROGRAM  # of its commands
+
     def __init__(self, folder: Path, count: int, cleanup: contextlib.ExitStack) -> None:
         folder.mkdir()
         addresses = set[str]()
@@ -140,15 +144,20 @@ class Cluster:
             store.start()
         await self.until_healthy()
 
+    @property
+    def options(self) -> list[object]:
+        """What a command needs to reach the cluster."""
+        return ["-e", self.endpoint]
+
     async def command(self, *arguments: object) -> str:
-        return await command("-e", self.endpoint, *arguments)
+        return await command(*self.options, *arguments, program=self.program)
 
     async def connect(self, namespace: str = "default") -> flotilla.AsyncClient:
         return await retried(lambda: flotilla.connect_async(
             self.endpoint, namespace=namespace, timeout=PATIENCE_SECONDS, exactly_once=True))
 
-    async def until_healthy(self) -> None:
-        await eventually(lambda: self.command("region", "check"))
+    async def until_healthy(self, seconds: float = PATIENCE_SECONDS) -> None:
+        await eventually(lambda: self.command("region", "check"), seconds=seconds)
 
     async def until_compacted(self) -> None:
         async def is_compacted() -> None:

@@ -10,6 +10,7 @@ import flotilla
 
 PROGRAM = os.environ["FLOTILLA"]
 PATIENCE_SECONDS = 180
+LONG_PATIENCE_SECONDS = 1800  # for work on all data
 T = TypeVar("T")
 
 
@@ -22,25 +23,25 @@ def require(condition: object, otherwise: str) -> None:
         raise Failure(otherwise)
 
 
-async def command(*arguments: object) -> str:
+async def command(*arguments: object, program: object = PROGRAM) -> str:
     """Runs the program, and returns its output."""
-    words = list(map(str, arguments))
+    words = list(map(str, [program, *arguments]))
     process = await asyncio.create_subprocess_exec(
-        PROGRAM, *words, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE)
+        *words, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE)
     try:
-        output, errors = await asyncio.wait_for(process.communicate(), 10 * PATIENCE_SECONDS)
+        output, errors = await asyncio.wait_for(process.communicate(), LONG_PATIENCE_SECONDS)
     finally:
         if process.returncode is None:
             process.kill()
-    require(process.returncode == 0,
-            f"flotilla {' '.join(words)}: {(errors + output).decode()[:1000]}")
+    require(process.returncode == 0, f"{' '.join(words)}: {(errors + output).decode()[-1000:]}")
     return output.decode()
 
 
 async def eventually(attempt: Callable[[], Awaitable[T]],
-                     passing: tuple[type[Exception], ...] = (Failure, flotilla.Error)) -> T:
+                     passing: tuple[type[Exception], ...] = (Failure, flotilla.Error),
+                     seconds: float = PATIENCE_SECONDS) -> T:
     """Repeats the attempt while it raises one of the `passing` errors."""
-    deadline, pause = time.monotonic() + PATIENCE_SECONDS, 0.05
+    deadline, pause = time.monotonic() + seconds, 0.05
     while True:
         try:
             return await attempt()

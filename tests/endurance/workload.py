@@ -61,6 +61,9 @@ class Workload:
         """Does the same amount of work each time, and counts it in `operations`."""
         raise NotImplementedError
 
+    def quota_file(self) -> str:
+        return f"return {{ namespace = '{self.name}', {self.quota} }}"
+
     def grown(self, full: int) -> int:
         """Returns how many of `full` items should exist after this step."""
         share = (self.steps + 1) / (GROWING_TENTHS * self.steps_per_tenth)

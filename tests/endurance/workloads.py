@@ -54,7 +54,10 @@ class Bank(Workload):
     async def transfer(self, teller: bytes) -> None:
         payer, payee = (position(account / self.ACCOUNTS)
                         for account in self.random.sample(range(self.ACCOUNTS), 2))
-        amount, receipt = self.random.randint(1, 100), b"%d" % self.steps
+        await self.pay(teller, payer, payee, self.random.randint(1, 100))
+
+    async def pay(self, teller: bytes, payer: bytes, payee: bytes, amount: int) -> None:
+        receipt = b"%d" % self.steps
 
         async def pay(tx: flotilla.AsyncTransaction) -> None:
             last_receipt, balance = await tx.get_many([teller, payer])

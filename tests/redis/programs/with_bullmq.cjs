@@ -5,7 +5,8 @@ const readline = require('node:readline')
 const { Queue, QueueEvents, Worker } = require('bullmq')
 
 const sentinels = process.env.SENTINEL_PORTS?.split(' ').map(port => ({ host: '127.0.0.1', port: Number(port) }))
-const connection = sentinels ? { sentinels, name: 'mymaster' } : { host: '127.0.0.1', port: Number(process.env.REDIS_PORT) }
+const local = sentinels ? { sentinels, name: 'mymaster' } : { host: '127.0.0.1', port: Number(process.env.REDIS_PORT) }
+const connection = process.env.CONNECTION ? { ...JSON.parse(process.env.CONNECTION), sentinelReconnectStrategy: () => 1000 } : local
 const report = error => console.error(error.message)
 
 function work() {
