@@ -33,11 +33,7 @@
 #include "engine_int.h"
 #include "engine_rocks.h"
 
-enum {
-    /* size of the value with which rocks_flush() fills that buffer */
-    FILL_BYTES = ROCKS_TICK_BYTES + ROCKS_TICK_BYTES / 4,
-    GET_BYTES = 1 << 10, /* a get takes about as long as a scan of this many bytes */
-};
+enum { GET_BYTES = 1 << 10 }; /* a get takes about as long as a scan of this many bytes */
 static const uint64_t flush_limit_ns = 60000000000u, flush_poll_ns = 1000000u;
 enum read_tier { TIER_ALL = 0, TIER_CACHED = 1, TIER_PERSISTED = 2 }; /* rocksdb::ReadTier */
 
@@ -487,7 +483,7 @@ static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *ro
 static err_t check_room(struct engine *engine, struct err *e)
 {
     uint64_t available, need = engine_rocks_unflushed_bytes(engine);
-    if (!env_disk_lacks(engine->env, engine->path, need + FILL_BYTES + 1, &available))
+    if (!env_disk_lacks(engine->env, engine->path, need + ROCKS_FILL_BYTES, &available))
         return ERR_OK;
     return err_set(e, ERR_DISK_FULL, "no room to flush %llu bytes: %llu are free on the disk",
                    (unsigned long long)need, (unsigned long long)available);
@@ -502,7 +498,7 @@ static err_t limit_memtables(struct engine *engine, uint64_t table_bytes, struct
         return ERR_OK;
     uint64_t flush_bytes = engine->sizes.flush * engine->space.scale;
     size_t size =
-        table_bytes < flush_bytes ? table_bytes * ROCKS_TICK_BYTES / flush_bytes : FILL_BYTES;
+        table_bytes < flush_bytes ? table_bytes * ROCKS_TICK_BYTES / flush_bytes : ROCKS_FILL_BYTES;
     char *fill = must_calloc(1, size);
     rocksdb_writebatch_t *row = must_have(rocksdb_writebatch_create());
     rocksdb_writebatch_put_cf(row, engine->handles[ENGINE_TICK], "fill", 4, fill, size);
@@ -591,11 +587,12 @@ static err_t flush_until(struct engine *engine, uint64_t want, struct bytes fill
 
 err_t engine_rocks_request_flush(struct engine *engine, struct err *e)
 {
-    uint8_t *fill = calloc(1, FILL_BYTES);
+    uint8_t *fill = calloc(1, ROCKS_FILL_BYTES);
     err_t rc = fill != NULL ? check_room(engine, e)
                             : err_set(e, ERR_NOMEM, "no memory to ask for a flush");
     if (rc == ERR_OK)
-        rc = write_unnumbered_row(engine, bytes_from("fill", 4), bytes_from(fill, FILL_BYTES), e);
+        rc = write_unnumbered_row(engine, bytes_from("fill", 4), bytes_from(fill, ROCKS_FILL_BYTES),
+                                  e);
     free(fill);
     /* the write after the one that fills the buffer starts the flush */
     return rc == ERR_OK
@@ -619,10 +616,10 @@ static err_t rocks_flush(struct engine *engine, struct err *e)
         rc = engine_front_drain_all(engine, e);
     if (rc != ERR_OK)
         return rc;
-    uint8_t *fill = calloc(1, FILL_BYTES);
+    uint8_t *fill = calloc(1, ROCKS_FILL_BYTES);
     if (fill == NULL)
         return err_set(e, ERR_NOMEM, "no memory to ask for a flush");
-    rc = flush_until(engine, want, bytes_from(fill, FILL_BYTES), e);
+    rc = flush_until(engine, want, bytes_from(fill, ROCKS_FILL_BYTES), e);
     free(fill);
     return rc;
 }

@@ -179,7 +179,10 @@ void engine_rocks_keep_abandoned(struct engine *engine);
 
 /* ---- engine_rocks_options.c ---- */
 
-enum { ROCKS_TICK_BYTES = 1 << 20 }; /* write buffer of family `tick` */
+enum {
+    ROCKS_TICK_BYTES = 1 << 20,                                 /* write buffer of family `tick` */
+    ROCKS_FILL_BYTES = ROCKS_TICK_BYTES + ROCKS_TICK_BYTES / 4, /* a value that fills it */
+};
 
 MUST_USE err_t engine_rocks_caches_init(struct rocks_caches *caches, struct env *env,
                                         const struct engine_config *config, struct err *e);

@@ -22,6 +22,8 @@ static const char more_options[] =
     "max_bgerror_resume_count=0;"
     "verify_sst_unique_id_in_manifest=true;"
     "force_consistency_checks=true;"
+    /* else a compaction reserves the size of its inputs, however few rows are left, and may fill the disk */
+    "allow_fallocate=false;"
     /* else a compaction filter would have all files rewritten each month */
     "periodic_compaction_seconds=0;"
     "ttl=0;" /* else files are compacted after a month, even without room */

@@ -434,13 +434,22 @@ static void update_scale(struct engine *engine)
     engine->space.scale = (unsigned)scale;
 }
 
+/* On a full disk RocksDB fails to note the change in its manifest, but the options are set all the same. */
+static void set_options(struct family *f, int count, const char *const *names,
+                        const char *const *values)
+{
+    char *error = NULL;
+    rocksdb_set_options_cf(f->engine->db, f->engine->handles[f->id], count, names, values, &error);
+    rocksdb_free(error);
+}
+
 /* Tells RocksDB from which size on it compacts a level by itself. The size is raised no more than necessary: if it
  * exceeds that of the last level, level 0 skips the empty levels, and its compaction needs much more room. */
 static void update_level_size(struct family *f)
 {
     static const char *const names[] = { "max_bytes_for_level_base", "write_buffer_size" };
     struct engine *engine = f->engine;
-    char text[24], memtable[24], *error = NULL;
+    char text[24], memtable[24];
     uint64_t base = level_bytes(f, f->tree.base_level),
              next = engine->sizes.level * engine->space.scale;
     if (f->tree.base_level == ROCKS_LEVELS - 1 && base > next)
@@ -453,11 +462,8 @@ static void update_level_size(struct family *f)
     snprintf(text, sizeof text, "%llu", (unsigned long long)next);
     snprintf(memtable, sizeof memtable, "%llu",
              (unsigned long long)engine->sizes.memtable * engine->space.scale);
-    rocksdb_set_options_cf(engine->db, engine->handles[f->id], f->id == ENGINE_TICK ? 1 : 2, names,
-                           (const char *const[]){ text, memtable }, &error);
-    if (error == NULL)
-        engine->space.level_bytes[f->id] = next;
-    rocksdb_free(error);
+    set_options(f, f->id == ENGINE_TICK ? 1 : 2, names, (const char *const[]){ text, memtable });
+    engine->space.level_bytes[f->id] = next;
     f->tree.base_level = (int)family_property(engine, f->id, "rocksdb.base-level");
 }
 
@@ -475,7 +481,6 @@ static void update_level0(struct family *f)
                        NEVER == 1000,
                    "as in `values`");
     uint64_t most = *f->automatic + level_bytes(f, 0) + level_bytes(f, f->tree.base_level);
-    char *error = NULL;
     _Atomic enum rocks_level0 *now = &f->engine->space.level0[f->id];
     enum rocks_level0 next = f->eager                       ? LEVEL0_EAGER
                              : lacking(f->engine, most) > 0 ? LEVEL0_HELD
@@ -484,11 +489,8 @@ static void update_level0(struct family *f)
         *f->automatic = most;
     if (*now == next)
         return;
-    rocksdb_set_options_cf(f->engine->db, f->engine->handles[f->id], 3, names, values[next],
-                           &error);
-    if (error == NULL)
-        *now = next;
-    rocksdb_free(error);
+    set_options(f, 3, names, values[next]);
+    *now = next;
 }
 
 void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all, bool holds)
@@ -636,6 +638,18 @@ static bool needs_flush(const struct family *f, unsigned calls)
            *hiding_for >= (f->request->disk_full ? FLUSH_CALLS_WHEN_FULL : FLUSH_CALLS);
 }
 
+/* A full compaction that waits for the flush ends if there is no room for it. */
+static void start_flush(struct engine *engine, struct engine_reclaim *r)
+{
+    bool is_flushing = engine_rocks_property_sum(engine, "rocksdb.num-immutable-mem-table") > 0;
+    if (has_room(engine, ROCKS_FILL_BYTES, r)) {
+        (void)!engine_rocks_request_flush(engine, NULL); /* the next call tries again */
+    } else if (r->full == ENGINE_FULL_RUNNING && engine->space.full.newest == 0 && !is_flushing) {
+        r->full = ENGINE_FULL_NONE;
+        r->full_lacks_bytes = r->lacks_bytes;
+    }
+}
+
 /* ---- Each call ---- */
 
 static uint64_t newest_file(const rocksdb_livefiles_t *all)
@@ -758,6 +772,6 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     s->surveyed.calls = 0;
     /* Writes may be refused only because the memtables need room, and then nothing else flushes them. */
     flush = flush || (r->disk_full && engine_rocks_unflushed_bytes(engine) >= 4 << 20);
-    if (flush && has_room(engine, /* beside the memtables */ 0, r))
-        (void)!engine_rocks_request_flush(engine, NULL); /* the next call tries again */
+    if (flush)
+        start_flush(engine, r);
 }

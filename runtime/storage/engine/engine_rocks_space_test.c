@@ -1,6 +1,7 @@
 /* RocksDB frees the space of rows that went away. A "second" is a call of reclaim and the work that it has started. */
 #include "base/test.h"
 
+#include <fcntl.h>
 #include <rocksdb/c.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -179,6 +180,20 @@ TEST(a_full_compaction_that_lacked_room_says_so_after_its_end)
     db_free(&db);
 }
 
+TEST(a_full_compaction_ends_if_its_flush_lacks_room)
+{
+    struct db db = db_new();
+    write_keys(&db, 0, 16, 1, LARGE);
+    run_seconds(&db, 1);
+    free_bytes = engine_rocks_unflushed_bytes(db.engine) + 1;
+    compact_fully(&db);
+    CHECK(db.reclaim.full_lacks_bytes > 0);
+    free_bytes += db.reclaim.full_lacks_bytes;
+    compact_fully(&db);
+    CHECK(file_bytes(&db) > MIB);
+    db_free(&db);
+}
+
 TEST(the_end_of_a_snapshot_rewrites_no_live_file)
 {
     struct db db = db_new();
@@ -278,6 +293,30 @@ TEST(a_compaction_starts_only_if_the_disk_has_room_for_what_remains)
         write_keys(&db, first, 128, 4, DELETE);
     run_seconds(&db, 8);
     CHECK(file_bytes(&db) == 0 && db.reclaim.lacks_bytes == 0);
+    db_free(&db);
+}
+
+static _Atomic uint64_t reserved_bytes; /* by the fallocate() below, in place of the system's */
+
+__attribute__((visibility("default"))) int fallocate(int fd, int mode, off_t offset, off_t len)
+{
+    (void)fd, (void)mode, (void)offset;
+    reserved_bytes += (uint64_t)len;
+    return 0;
+}
+
+TEST(a_compaction_reserves_no_space_for_rows_that_it_drops)
+{
+    struct db db = db_new();
+    fill(&db, 6);
+    write_keys(&db, 1, 96, 1, DELETE);
+    flush(&db);
+    free_bytes = 3 * MIB;
+    db.reclaim.disk_full = true;
+    reserved_bytes = 0;
+    run_seconds(&db, 5);
+    CHECK_EQ(file_bytes(&db) / LARGE, 1);
+    CHECK(reserved_bytes < free_bytes);
     db_free(&db);
 }
 

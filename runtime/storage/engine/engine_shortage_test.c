@@ -463,6 +463,35 @@ TEST(no_flush_is_requested_without_disk_space)
     subject_free(&subject);
 }
 
+/* The engine holds its compactions when the disk fills up, and RocksDB then appends to its manifest. */
+TEST(a_disk_that_others_fill_for_a_while_stops_no_idle_engine)
+{
+    struct engine_subject subject = subject_new();
+    struct engine_reclaim reclaim = { .disk_full = true };
+    struct err e = { 0 };
+    uint64_t n = 0, durable = 0;
+    const struct env_ops *real = subject.env->ops;
+    struct env_ops full = *real;
+    full.disk_free = report_no_free_space;
+    struct engine *engine = engine_contract_create(&subject);
+    CHECK_OK(put_many(engine, &n, 5, &e), e);
+    CHECK_OK(engine_rocks.flush(engine, &e), e);
+    subject.env->ops = &full;
+    shortage = NO_SPACE;
+    engine_rocks.reclaim(engine, &reclaim);
+    CHECK(refused > 0);
+    CHECK_OK(engine_rocks.durable(engine, &durable, &e), e);
+    shortage = NO_SHORTAGE;
+    subject.env->ops = real;
+    engine_rocks.reclaim(engine, &reclaim);
+    CHECK_OK(put_many(engine, &n, 5, &e), e);
+    CHECK_OK(engine_rocks.flush(engine, &e), e);
+    engine_rocks.close(engine);
+    CHECK_EQ(reopen(&subject, &engine, n), n);
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
 struct test_case *test_cases;
 
 /* With `--short KIND DIR`, this is the process that run_child_with() has started. */
