@@ -2,7 +2,7 @@
 add_layer(storage USES base eventual txn backup env fields proto raft mvcc
   LINKS PkgConfig::rocksdb
   GROUPS apply changes damage store
-  FACE changes/changes.h apply/apps.h apply/namespaces.h checksum.h damage/damage.h ident.h start_history.h engine/engine.h engine/engine_mem.h apply/command.h store/store.h store/retention.h log.h state.h rows.h data_files.h size.h backup.h history.h
+  FACE changes/changes.h apply/apps.h apply/namespaces.h checksum.h damage/damage.h ident.h start_history.h engine/engine.h engine/engine_mem.h apply/command.h store/store.h store/retention.h store/flush_room.h log.h state.h rows.h data_files.h size.h backup.h history.h
   SOURCES engine/engine.c engine/engine_front.c engine/engine_mem.c engine/engine_rocks.c engine/engine_rocks_files.c engine/engine_rocks_scan.c engine/engine_rocks_options.c engine/engine_rocks_pace.c engine/engine_rocks_space.c engine/garbage.c engine/hidden.c engine/row_cache.c engine/row_tree.c engine/write_back.c engine/write_back_scan.c engine/mem_rows.c
           wal/wal_format.c wal/wal_batch.c wal/wal_segment.c wal/wal_read.c wal/wal_replay.c wal/wal.c start_history.c wal/watermark.c ident.c
           checksum.c layout.c apply/command.c apply/command_txn.c apply/session.c apply/sessions.c apply/results.c apply/namespaces.c system.c apply/progress.c apply/apply.c apply/apply_once.c apply/apply_steps.c apply/apply_clear.c apply/apps.c wal/wal_index.c store/unapplied.c

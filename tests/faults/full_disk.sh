@@ -6,6 +6,10 @@
 . "$(dirname "$0")/../setup.sh"
 mount=$tmp/disk
 clean_up() {
+    if [ -n "$pid" ] && ! kill -0 "$pid" 2>/dev/null || ((failures > 0)); then
+        echo "the end of the node's log:"
+        tail -30 "$tmp/node/log"
+    fi
     node_kill
     ! mountpoint -q "$mount" || umount "$mount" || umount -l "$mount"
 }
@@ -36,6 +40,7 @@ eventually() {
     for ((tries = 0; tries < 300; tries++)); do
         "$@" >/dev/null 2>&1 </dev/null
         [ $? -ne "$want" ] || break
+        kill -0 "$pid" 2>/dev/null || die "$about: the node has ended"
         sleep 0.1
     done
     run "$want" "$@"
@@ -135,21 +140,40 @@ node_new "$tmp/node" "storage = { segment_bytes = '4MiB' }," || die 'init failed
 node_start || die 'start failed'
 until_does "$f" namespace create jobs --mode txn
 until_does "$f" -n jobs kv put keep this
-truncate -s 500000 "$tmp/value"
-for ((i = 100, refused = 0; refused < 5; i++)); do
-    "$f" -n jobs kv put "mail/ready/$i" - <"$tmp/value" &>/dev/null && refused=0 && continue
-    refused=$((refused + 1))
-    sleep 0.5
+# Random values do not compress, so the disk holds fewer than 200. Writes may also be refused until a flush has ended.
+head -c 500000 /dev/urandom >"$tmp/value"
+has_50_mb_free() { (($(free) > 50000000)); }
+for ((stored = 0, refused = 0; refused < 5 || (stored < 110 && refused < 120); )); do
+    if "$f" -n jobs kv put "mail/ready/$stored" - <"$tmp/value" &>/dev/null; then
+        stored=$((stored + 1)) refused=0
+        ((stored < 220)) || die 'the full disk refuses no write'
+    else
+        refused=$((refused + 1))
+        sleep 0.5
+    fi
 done
-is_half_free() { (($(free) > 50000000)); }
-run 1 is_half_free
+run 1 has_50_mb_free
 run 0 "$f" -n jobs kv get keep
 
 case_of 'deleted keys of a txn namespace make room'
 run 0 "$f" -n jobs kv delete --prefix mail/ready/
 eventually 0 "$f" store compact
-eventually 0 is_half_free
+eventually 0 has_50_mb_free
 eventually 0 "$f" -n jobs kv put more of-it
+run 0 node_stop
+
+case_of 'a new log segment leaves room for a flush'
+{ rm -r "$mount"/data/* && mount -o remount,size=200m "$mount"; } || die 'could not enlarge the tmpfs'
+node_new "$tmp/node" "storage = { segment_bytes = '32MiB' }," || die 'init failed'
+node_start || die 'start failed'
+head -c 1000000 /dev/urandom >"$tmp/value"
+for i in {1..30}; do "$f" kv put "large/$i" - <"$tmp/value"; done # nearly a segment
+run 0 "$f" store compact
+run 0 fallocate -l "$(($(free) - 35000000))" "$mount/others" # a little more than a segment stays free
+for i in {31..36}; do "$f" kv put "large/$i" - <"$tmp/value" 2>/dev/null; done
+run 0 "$f" kv delete --prefix large/
+eventually 0 has_50_mb_free
+eventually 0 "$f" kv put more of-it
 run 0 node_stop
 
 echo "full_disk.sh: $checks checks, $failures failed"

@@ -9,10 +9,13 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "disk_space.h"
+#include "storage/flush_room.h"
 #include "storage/rows.h"
 
 #define UNUSABLE_NS (600 * SECOND)
 enum { CHANGES_FILE_BYTES = 64 << 20 }; /* dropping so many changes deletes a file */
+/* Bytes that stay free beside the memtables, for the deletes that follow: each memtable grows by a MiB at a time. */
+enum { FLUSH_MARGIN = 8 << 20 };
 
 /* Runs in the LOG lane every second: maintains the store, and measures the free disk space. maintenance_done() uses the
  * results. */
@@ -107,13 +110,14 @@ static uint64_t room_for_changes(const struct region_store *rs)
     return bytes_for_writes(rs) > needed ? bytes_for_writes(rs) - needed : 0;
 }
 
-/* Returns true if a flush may leave less than half of the reserve. One that runs out of space stops the node.
+/* Returns true if a flush may leave less than half of the reserve, or its margin. One without space stops the node.
  * Memtables count twice, because the log takes whole segments in advance, and frees none before their flush.
  * The memory engine has no levels, and reports all its rows as memtables. */
 static bool lacks_room_to_flush(const struct region_store *rs, const struct engine_stats *engine)
 {
+    uint64_t half = reserve_bytes(rs) / 2, left = half > FLUSH_MARGIN ? half : FLUSH_MARGIN;
     return engine->levels > 0 && reserve_bytes(rs) > 0 &&
-           bytes_for_writes(rs) < 2 * engine->memtable_bytes + reserve_bytes(rs) / 2;
+           bytes_for_writes(rs) < 2 * engine->memtable_bytes + left;
 }
 
 void region_disk_space_logged(struct region_store *rs, size_t bytes)
@@ -139,6 +143,7 @@ bool region_disk_space_has_half_reserve(const struct region_store *rs)
 /* Updates the free disk space, and whether writes are refused because of it. */
 static void update_disk(struct region_store *rs)
 {
+    const struct engine_stats *engine = &rs->maintenance.storage.engine;
     /* A segment may have failed for the space of changes, even if they are gone by now. */
     bool had_changes =
         rs->maintenance.changes_bytes != 0 || rs->maintenance.measured_changes_bytes != 0;
@@ -146,9 +151,13 @@ static void update_disk(struct region_store *rs)
     rs->stats.disk_total = rs->maintenance.disk_total;
     rs->maintenance.changes_bytes = rs->maintenance.measured_changes_bytes;
     rs->maintenance.taken_bytes = 0;
+    if (engine->levels > 0) {
+        rs->maintenance.taken_bytes = storage_preallocation_bytes(rs->store);
+        storage_leave_room(rs->store, engine->memtable_bytes + FLUSH_MARGIN);
+    }
     set_disk_full(rs, bytes_for_writes(rs) < reserve_bytes(rs) ||
                           (rs->preallocation.no_room && !had_changes) ||
-                          lacks_room_to_flush(rs, &rs->maintenance.storage.engine));
+                          lacks_room_to_flush(rs, engine));
 }
 
 /* Called every second, after maintenance_run(): updates the statistics, and does the periodic work of all regions. */

@@ -220,5 +220,10 @@ err_t storage_preallocate(struct storage *store, struct err *e)
         rc = wal_preallocate(store->wal, &more, e);
     if (rc != ERR_OK && wal_broken(store->wal))
         return store_fail(store, rc, e);
-    return rc == ERR_OK ? flush_if_log_is_long(store, e) : rc;
+    if (rc != ERR_OK && rc != ERR_DISK_FULL)
+        return rc;
+    /* also without room for a segment: after the flush, an old one can take its place */
+    struct err failure = { 0 };
+    err_t flushed = flush_if_log_is_long(store, &failure);
+    return flushed == ERR_OK ? rc : err_set(e, flushed, "%s", failure.msg);
 }

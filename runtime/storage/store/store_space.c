@@ -1,6 +1,7 @@
 /* Frees the disk space of deleted rows: by itself, and completely when an administrator asks for it. */
 #include "storage/rows.h"
 
+#include "flush_room.h"
 #include "store_int.h"
 
 void storage_reclaim(struct storage *store, bool disk_full)
@@ -31,6 +32,16 @@ void storage_reclaim(struct storage *store, bool disk_full)
     atomic_store(&store->space.lacks_bytes, r->full_lacks_bytes);
     if (r->full == ENGINE_FULL_NONE)
         atomic_store(&store->space.ended, store->space.begun);
+}
+
+void storage_leave_room(struct storage *store, uint64_t bytes)
+{
+    wal_leave_room(store->wal, bytes);
+}
+
+uint64_t storage_preallocation_bytes(struct storage *store)
+{
+    return wal_missing_bytes(store->wal);
 }
 
 uint64_t storage_working_bytes(const struct storage *store)

@@ -108,6 +108,15 @@ size_t wal_spares(struct wal *wal)
     return count;
 }
 
+uint64_t wal_missing_bytes(struct wal *wal)
+{
+    env_lock_enter(wal->lock);
+    size_t files = wal->spare_count + wal->freed_count;
+    env_lock_leave(wal->lock);
+    return files < wal->config.spares ? (wal->config.spares - files) * wal->config.segment_bytes
+                                      : 0;
+}
+
 /* Frees all spare segments if one of them does not have the configured size. It begins with the newest one, so that the
  * numbers of the segments have no gap if an error or a crash ends the loop. */
 static err_t free_spares_if_size_differs(struct wal *wal, struct err *e)
@@ -158,9 +167,9 @@ static err_t ensure_room(struct wal *wal, struct wal_segment *segment, uint64_t 
  * full. */
 static bool is_reserved_spare(const struct wal *wal)
 {
-    uint64_t available;
+    uint64_t available, need = wal->config.segment_bytes + atomic_load(&wal->left_bytes);
     return !wal->last_spare_allowed && wal->spare_count == 1 && wal->freed_count == 0 &&
-           env_disk_lacks(wal->env, wal->dir, wal->config.segment_bytes, &available);
+           env_disk_lacks(wal->env, wal->dir, need, &available);
 }
 
 /* Continues the log in the next spare segment. Creates one if there is none, and replaces it by a larger one if it has

@@ -107,6 +107,10 @@ size_t wal_spares(struct wal *wal);             /* how many spare segments there
 void wal_allow_last_spare(struct wal *wal, bool allowed);
 /* While this is set, a freed file is kept only in place of a missing spare segment. Any thread may call it. */
 void wal_set_disk_full(struct wal *wal, bool is_full);
+/* From now on, a new file is created only if `bytes` of the disk stay free. Any thread may call it. */
+void wal_leave_room(struct wal *wal, uint64_t bytes);
+/* Returns the size of the missing spare segments for which there is no freed file. Any thread may call it. */
+uint64_t wal_missing_bytes(struct wal *wal);
 /* Frees the oldest segment, durably. It must not be the segment that is being written. Waits until no cursor reads it.
  * ERR_DISK_FULL: a shortage; the segment is still the oldest one, but cursors may get ERR_NOT_FOUND for it. */
 MUST_USE err_t wal_free_oldest(struct wal *wal, struct err *e);

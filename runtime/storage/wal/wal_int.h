@@ -44,6 +44,7 @@ struct wal {
     uint64_t next_segment; /* number of the next segment that will be created */
     bool preparing;        /* a thread is creating a spare segment; only one may */
     _Atomic bool broken, is_disk_full;
+    _Atomic uint64_t left_bytes; /* set by wal_leave_room() */
 };
 
 /* ---- wal_segment.c ---- */

@@ -167,16 +167,21 @@ err_t wal_segment_open(struct wal *wal, struct wal_segment *segment, struct err 
 
 /* ---- Making and freeing ---- */
 
-/* Returns ERR_DISK_FULL if the disk has less than `bytes` free. Without this check, a segment that does not fit would
- * fill the disk, and a flush of the storage engine could fail. */
+void wal_leave_room(struct wal *wal, uint64_t bytes)
+{
+    atomic_store(&wal->left_bytes, bytes);
+}
+
+/* Returns ERR_DISK_FULL if the disk has no room for `bytes` more. Without this check, a segment would fill the disk,
+ * and a flush of the storage engine could fail. */
 static err_t check_room(const struct wal *wal, uint64_t bytes, struct err *e)
 {
-    uint64_t available;
-    if (!env_disk_lacks(wal->env, wal->dir, bytes, &available))
+    uint64_t available, left = atomic_load(&wal->left_bytes);
+    if (!env_disk_lacks(wal->env, wal->dir, bytes + left, &available))
         return ERR_OK;
     return err_set(e, ERR_DISK_FULL,
                    "a new log segment takes %" PRIu64 " bytes, the disk has %" PRIu64 " free",
-                   bytes, available);
+                   bytes, available > left ? available - left : 0);
 }
 
 static err_t fill_with_zeros(struct env_file *file, uint64_t bytes, struct err *e)
