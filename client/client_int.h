@@ -117,6 +117,7 @@ struct client_op {
     uint32_t ticket, ahead; /* its number in the queue of `conn`; requests in flight before it */
     /* attempts: retries after a pause or a lost connection; redirects: immediate retries after a refusal */
     unsigned flags, attempts, redirects;
+    int refusal; /* the code of the last response that client_retry() has handled; 0: none */
     uint16_t method;
     bool sent_whole;  /* the request had been sent completely when its connection was lost */
     bool delivered;   /* the caller has the result: drop a late response */

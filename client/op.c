@@ -352,6 +352,11 @@ static void expire_unsent(struct flotilla *f, struct client_op *op)
                        "no connection to %s within the deadline; nothing was done: %s", c->endpoint,
                        c->last_error.message[0] != '\0' ? c->last_error.message
                                                         : "it does not answer");
+    else if (op->refusal != FLOTILLA_OK)
+        client_op_fail(f, op, FLOTILLA_DEADLINE_EXCEEDED, CLIENT_NO_BACKOFF,
+                       "the deadline was over before the server took the request; nothing was done "
+                       "(the last attempt got %s)",
+                       flotilla_code_name(op->refusal));
     else
         client_op_fail(
             f, op, FLOTILLA_DEADLINE_EXCEEDED, CLIENT_NO_BACKOFF,

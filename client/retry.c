@@ -161,6 +161,7 @@ bool client_retry(struct flotilla *f, struct client_op *op, const struct client_
     if ((!pause_may_help && !another_server_may_help) ||
         ((op->flags & CLIENT_NO_RETRY) && !is_statement_refused(op, reply)))
         return false;
+    op->refusal = reply->code;
     bool has_new_route = learn_route(f, op, reply);
     uint64_t now = client_now(f);
     if (has_new_route && op->redirects < CLIENT_REDIRECTS_MAX) {
