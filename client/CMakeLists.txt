@@ -12,7 +12,7 @@ set_source_files_properties(handle.c PROPERTIES COMPILE_DEFINITIONS FLOTILLA_VER
 add_layer(client USES base fields net TEST_USES proto decode tls TEST_LINKS PkgConfig::openssl
   FACE console.h call.h host.h client_int.h fiber.h # the last three for sim/cluster
   SOURCES ${sources}
-  TESTS marks_test.c snapshot_test.c watch_test.c error_test.c batch_test.c servers_test.c one_cluster_test.c regions_test.c client_test.c servers_failover_test.c exactly_once_test.c procedure_test.c kv_stamp_test.c route_test.c queue_test.c window_test.c task_test.c message_test.c message_seeded_test.c wire_seeded_test.c nomem_test.c tls_test.c)
+  TESTS marks_test.c snapshot_test.c watch_test.c error_test.c batch_test.c servers_test.c one_cluster_test.c regions_test.c client_test.c servers_failover_test.c retry_test.c exactly_once_test.c procedure_test.c kv_stamp_test.c route_test.c queue_test.c window_test.c task_test.c message_test.c message_seeded_test.c wire_seeded_test.c nomem_test.c tls_test.c)
 if(PROJECT_IS_TOP_LEVEL)
   target_link_options(client_nomem_test PRIVATE -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc)
   get_target_property(limits layer_storage FACES) # a batch must fit the server

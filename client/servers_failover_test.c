@@ -1,18 +1,8 @@
-/* The client with several servers: redirects, lost servers, and servers that redirect in
- * circles. */
+/* The client with several servers: redirects and lost servers. */
 #include <stdlib.h>
 
-#include "base/duration.h"
 #include "client_int.h"
-#include "testing/fake_server.inc"
-
-#define KEY   FLOTILLA_TEXT("key")
-#define VALUE FLOTILLA_TEXT("value")
-
-static int put(struct flotilla *db, struct flotilla_error *e)
-{
-    return flotilla_raw_put(db, FLOTILLA_NAMESPACE, KEY, VALUE, e);
-}
+#include "testing/fake_cluster.inc"
 
 static int get(struct flotilla *db, struct flotilla_error *e)
 {
@@ -23,15 +13,6 @@ static int get(struct flotilla *db, struct flotilla_error *e)
 }
 
 /* ---- Scripts of the servers ---- */
-
-static void serve_ok(struct fake *s)
-{
-    struct net_frame f;
-    if (!fake_hello(s))
-        return;
-    while (fake_request(s, &f))
-        fake_answer(s, &f, OK_RESPONSE);
-}
 
 /* Answers every request with NOT_LEADER. `user` is the leader's address; NULL: not known. */
 static void answer_not_leader(struct fake *s)
@@ -62,45 +43,6 @@ static void answer_unavailable(struct fake *s)
         return;
     while (fake_request(s, &f))
         fake_answer_status(s, &f, ERR_UNAVAILABLE, "not ready", 0);
-}
-
-/* A test does not wait for a deadline: the last request might be on its way then, and end as UNDETERMINED. Instead, the
- * fifth refusal of a server asks for a pause that would end after the deadline. */
-enum { TIMEOUT_MS = 60000, REFUSALS = 5 };
-
-static uint32_t pause_ms_of(const struct fake *s)
-{
-    return atomic_load(&s->requests) < REFUSALS ? 0 : TIMEOUT_MS;
-}
-
-static void answer_not_leader_until_too_late(struct fake *s)
-{
-    struct net_frame f;
-    if (!fake_hello(s))
-        return;
-    while (fake_request(s, &f))
-        if (pause_ms_of(s) == 0)
-            fake_answer_not_leader(s, &f, s->user);
-        else
-            fake_answer_status(s, &f, ERR_NOT_LEADER, NULL, pause_ms_of(s));
-}
-
-static void answer_region_not_found(struct fake *s)
-{
-    struct net_frame f;
-    if (!fake_hello(s))
-        return;
-    while (fake_request(s, &f))
-        fake_answer_status(s, &f, ERR_REGION_NOT_FOUND, "refresh the routes", pause_ms_of(s));
-}
-
-static void ask_for_a_long_pause(struct fake *s)
-{
-    struct net_frame f;
-    if (!fake_hello(s))
-        return;
-    while (fake_request(s, &f))
-        fake_answer_status(s, &f, ERR_NOT_LEADER, NULL, TIMEOUT_MS / 2);
 }
 
 /* Answers one request. On the first connection, also refuses the GetRegion request that the client sends next. Then
@@ -169,56 +111,7 @@ static void freeze(struct fake *s)
         poll(NULL, 0, 20);
 }
 
-/* ---- Clusters of up to three servers ---- */
-
-enum { SERVERS_MAX = 3 };
-
-struct cluster {
-    struct fake s[SERVERS_MAX];
-    size_t n;
-    char endpoints[200];
-};
-
-/* Starts a server for each script. `b` and `c` may be NULL. */
-static struct cluster *start(fake_script *a, fake_script *b, fake_script *c)
-{
-    struct cluster *cluster = calloc(1, sizeof *cluster);
-    fake_script *scripts[] = { a, b, c };
-    for (; cluster->n < SERVERS_MAX && scripts[cluster->n] != NULL; cluster->n++) {
-        struct fake *s = &cluster->s[cluster->n];
-        s->scripts[0] = scripts[cluster->n];
-        fake_start(s);
-        size_t len = strlen(cluster->endpoints);
-        snprintf(cluster->endpoints + len, sizeof cluster->endpoints - len, "%s%s",
-                 len > 0 ? "," : "", s->endpoint);
-    }
-    return cluster;
-}
-
-static void stop(struct cluster *cluster)
-{
-    for (size_t i = 0; i < cluster->n; i++)
-        fake_stop(&cluster->s[i]);
-    free(cluster);
-}
-
-static int try_open(const char *endpoint, uint32_t timeout_ms, struct flotilla **ret,
-                    struct flotilla_error *e)
-{
-    struct flotilla_options o = {
-        .size = sizeof o, .endpoint = endpoint, .timeout_ms = timeout_ms, .connect_ms = 1000
-    };
-    return flotilla_open(&o, ret, e);
-}
-
-static struct flotilla *open_connected(const struct cluster *cluster, uint32_t timeout_ms)
-{
-    struct flotilla *db;
-    struct flotilla_error e;
-    if (try_open(cluster->endpoints, timeout_ms, &db, &e) != FLOTILLA_OK)
-        fail_msg("open: %s", e.message);
-    return db;
-}
+/* ---- Clients ---- */
 
 static struct flotilla *open_lazy(const struct cluster *cluster)
 {
@@ -227,16 +120,6 @@ static struct flotilla *open_lazy(const struct cluster *cluster)
     struct flotilla_options o = { .size = sizeof o, .endpoint = cluster->endpoints, .lazy = true };
     CHECK_EQ(flotilla_open(&o, &db, &e), FLOTILLA_OK);
     return db;
-}
-
-static unsigned requests(const struct cluster *cluster, size_t i)
-{
-    return atomic_load(&cluster->s[i].requests);
-}
-
-static unsigned connections(const struct cluster *cluster, size_t i)
-{
-    return atomic_load(&cluster->s[i].connections);
 }
 
 /* Waits until the client has noticed that the first server has closed the connection. */
@@ -376,17 +259,6 @@ TEST(cluster_node_that_is_not_ready_is_skipped)
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     CHECK_EQ(requests(cluster, 0), 1);
     CHECK_EQ(requests(cluster, 1), 1);
-    flotilla_close(db);
-    stop(cluster);
-}
-
-TEST(cluster_in_which_no_server_finds_the_region_says_what_may_be_wrong)
-{
-    struct cluster *cluster = start(answer_region_not_found, answer_region_not_found, NULL);
-    struct flotilla_error e;
-    struct flotilla *db = open_connected(cluster, TIMEOUT_MS);
-    CHECK_EQ(put(db, &e), FLOTILLA_REGION_NOT_FOUND);
-    CHECK(strstr(e.message, "down or cut off") != NULL);
     flotilla_close(db);
     stop(cluster);
 }
@@ -663,60 +535,6 @@ TEST(cluster_without_a_known_leader_all_servers_are_asked)
     stop(cluster);
 }
 
-TEST(cluster_redirects_in_a_circle_are_followed_with_pauses)
-{
-    struct cluster *cluster =
-        start(answer_not_leader_until_too_late, answer_not_leader_until_too_late, NULL);
-    struct flotilla_error e;
-    cluster->s[0].user = cluster->s[1].endpoint;
-    cluster->s[1].user = cluster->s[0].endpoint;
-    struct flotilla *db = open_connected(cluster, TIMEOUT_MS);
-    uint64_t began = client_now(db);
-    CHECK_EQ(put(db, &e), FLOTILLA_NOT_LEADER);
-    CHECK(strstr(e.message, "down or cut off; try again") != NULL);
-    /* The first three redirects are followed at once, so four requests are sent without a pause. The first four pauses
-     * are at least 10, 20, 40 and 80 ms, and all later ones more than 100 ms. */
-    CHECK_EQ(requests(cluster, 0) + requests(cluster, 1), 4 + 5);
-    CHECK(client_now(db) - began >= (10 + 20 + 40 + 80 + 100) * MS);
-    flotilla_close(db);
-    stop(cluster);
-}
-
-TEST(cluster_redirects_to_the_same_server_are_followed_with_pauses)
-{
-    struct cluster *cluster = start(answer_not_leader_until_too_late, NULL, NULL);
-    struct flotilla_error e;
-    cluster->s[0].user = cluster->s[0].endpoint;
-    struct flotilla *db = open_connected(cluster, TIMEOUT_MS);
-    uint64_t began = client_now(db);
-    CHECK_EQ(put(db, &e), FLOTILLA_NOT_LEADER);
-    CHECK_EQ(requests(cluster, 0), REFUSALS);
-    CHECK(client_now(db) - began >= (10 + 20 + 40 + 80) * MS); /* a pause before each retry */
-    flotilla_close(db);
-    stop(cluster);
-}
-
-static void keep_error(void *user, const struct flotilla_result *r)
-{
-    (void)client_error(user, r->code, "%s", r->message);
-}
-
-TEST(cluster_deadline_that_passes_during_a_pause_names_the_last_refusal)
-{
-    struct cluster *cluster = start(ask_for_a_long_pause, NULL, NULL);
-    struct flotilla_op write = { .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = KEY };
-    struct flotilla_error e = { 0 };
-    struct flotilla *db = open_connected(cluster, TIMEOUT_MS);
-    CHECK_EQ(flotilla_submit(db, &write, keep_error, &e, NULL), FLOTILLA_OK);
-    while (list_empty(&db->delayed))
-        flotilla_wait(db, 20);
-    client_op_tick(db, client_now(db) + TIMEOUT_MS * MS); /* the process wakes too late */
-    CHECK_EQ(e.code, FLOTILLA_DEADLINE_EXCEEDED);
-    CHECK_CONTAINS(e.message, "nothing was done (the last attempt got NOT_LEADER)");
-    flotilla_close(db);
-    stop(cluster);
-}
-
 TEST(cluster_redirect_to_a_lost_server_ends_at_the_next_one)
 {
     struct cluster *cluster = start(answer_not_leader, serve_ok, NULL);
@@ -727,21 +545,6 @@ TEST(cluster_redirect_to_a_lost_server_ends_at_the_next_one)
     struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     CHECK_EQ(requests(cluster, 1), 1);
-    flotilla_close(db);
-    stop(cluster);
-}
-
-TEST(cluster_redirect_to_a_host_name_is_not_followed)
-{
-    struct cluster *cluster = start(answer_not_leader_until_too_late, serve_ok, NULL);
-    struct flotilla_error e;
-    char name[80];
-    snprintf(name, sizeof name, "localhost%s", strchr(cluster->s[1].endpoint, ':'));
-    cluster->s[0].user = name;
-    *strchr(cluster->endpoints, ',') = '\0'; /* only the first server is configured */
-    struct flotilla *db = open_connected(cluster, TIMEOUT_MS);
-    CHECK_EQ(put(db, &e), FLOTILLA_NOT_LEADER);
-    CHECK_EQ(connections(cluster, 1), 0);
     flotilla_close(db);
     stop(cluster);
 }
