@@ -58,6 +58,7 @@ checks=$((checks + 1))
 [ "$(stat -c %s "$mount/data/BALLAST")" = 67108864 ] || failed 'there is no BALLAST of 64 MiB'
 run 0 "$f" kv put keep this
 run 0 "$f" kv put drop that
+until_does test -e "$mount/data/wal/0000000000000003.seg" # the spare segments have taken their space
 
 case_of 'a backup onto the disk of the store'
 until_does fallocate -l "$(($(free) - 300000000))" "$mount/others"
@@ -68,6 +69,7 @@ rm "$mount/others"
 # The store refuses writes if less than 5 % of its disk is free. Now only a little more is free, so a backup onto this
 # disk must be refused.
 until_does fallocate -l "$(($(free) - 480000000))" "$mount/others"
+eventually 0 "$f" kv put keep this # the node may still know the earlier free space
 eventually 3 "$f" backup create "$mount/backup" # the cluster knows the new free space a few seconds later
 errs 'is on the disk of store 1'
 run 0 "$f" kv put keep this
