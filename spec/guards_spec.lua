@@ -44,6 +44,13 @@ describe('the guard of regions', function()
     assert.is_false(objects(4000, 2 ^ 35, 0, 0))
   end)
 
+  it('accepts that splits catch up with a fast load', function()
+    local loaded = { regions = 4, bytes = 5e9 }
+    local function split_into(count) return { regions = count, bytes = 5e9, causes = { { quiet_splits = count - 4, tiny_splits = 0 } } } end
+    assert.is_nil(regions.harm(loaded, split_into(140)))
+    assert.is_string(regions.harm(loaded, split_into(400)))
+  end)
+
   it('does not count the splits between namespaces that delay each other', function()
     for reason, count in pairs { ['namespaces keep delaying each other; namespace 1 waits for 2'] = 0, ['for fun'] = 1 } do
       local tally = { causes = {}, brought = {} }

@@ -5,6 +5,7 @@
 
 local FACTOR, SURPLUS_MIN, TINY_MAX = 4, 50, 500
 local REGION_BYTES_MIN = 8192 -- new data explains no smaller regions, even if the cluster was empty
+local REGION_BYTES_MAX = 2 ^ 26 -- data explains regions of this size, even if a fast load has left larger ones
 
 ---@type kv.Guard
 return {
@@ -12,6 +13,7 @@ return {
   harm = function(before, now)
     local region_bytes = math.max(before.bytes / math.max(before.regions, 1), REGION_BYTES_MIN)
     local explained = before.regions + math.max(0, now.bytes - before.bytes) / region_bytes
+    explained = math.max(explained, now.bytes / REGION_BYTES_MAX)
     local surplus, too_many = now.regions - explained, math.max(SURPLUS_MIN, (FACTOR - 1) * explained)
     local quiet, tiny, worst = 0, 0, now.causes[1]
     for _, cause in ipairs(now.causes) do
