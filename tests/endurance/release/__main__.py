@@ -29,6 +29,7 @@ FULL_MINUTES, FULL_BYTES = 120, 5e9
 MEMORY_MARGIN_MIB = 100  # docs/reference/memory.md
 MOMENTS = 10
 FAULTS_END, LOAD_ENDS = 0.8, 0.96  # as shares of the run
+MIXED_SHARE = 0.004  # for each step of an upgrade
 TENANTS_ALERTS = {"NamespaceFull", "NamespaceFills", "NamespaceNearRate", "RequestsRefused"}
 TOLD_TO_STOP = 130  # the exit code of `backup follow` and `restore --follow`
 
@@ -145,6 +146,11 @@ class Run:
         self.follower = Process(self.folder / "standby.log", *self.standby.options, "restore",
                                 *self.backup.reading, "--follow", program=self.standby.program)
         self.cleanup.callback(self.follower.kill)
+
+        async def has_loaded() -> None:
+            require("is loaded" in self.follower.log.read_text(), self.follower.quote_log())
+
+        await eventually(has_loaded, seconds=LONG_PATIENCE_SECONDS)
         await until_current(self.standby, self.follower, LONG_PATIENCE_SECONDS)
 
     # The upgrade, as in docs/guides/upgrade.md.
@@ -153,6 +159,7 @@ class Run:
         for host in self.primary.hosts:
             await host.install(program)
             await self.primary.until_healthy()
+            await asyncio.sleep(self.plan.minutes * 60 * MIXED_SHARE)
             await self.backup.catch_up()
             await self.backup.catch_up()
 

@@ -14,10 +14,7 @@ from stores import Process
 from waiting import LONG_PATIENCE_SECONDS, Failure, command, eventually, require
 
 NODE_ALERT_SECONDS = 150  # the rules wait a minute; applications give up after three
-HARMFUL_RULE = """return {
-  scope = { namespace = 'bulk' },
-  may_lead = function(store) return store.labels.host == 'host2' end,
-}"""
+HARMFUL_RULE = "return { may_lead = function(store) return store.labels.host == 'host2' end }"
 
 
 class Faults:
