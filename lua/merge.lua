@@ -30,6 +30,8 @@ local merge = {
       doc = 'maximum combined load of the two regions, as a fraction of split.max_ops' },
     cooldown_ms = { type = 'number', default = 3600000, min = 0, alias = 'rest_ms',
       doc = 'a region that was split is not merged for this long' },
+    dropped = { type = 'boolean', default = false,
+      doc = 'merges the regions of dropped namespaces; a quota, or a rule for a family, does so too' },
     merges_max = { type = 'integer', default = 4, min = 0, max = 1000, per_stores = 64,
       doc = 'maximum region pairs that one plan works on; 0: no merges' },
     moves_max = { type = 'integer', default = 2, min = 0, max = 1000, per_stores = 16,
@@ -98,8 +100,16 @@ local function next_move(region, other, stores)
   return best, why
 end
 
---- Returns true if all namespaces of two neighbours were dropped. Else each tenant that a rule has split off would leave
---- an empty region forever.
+--- Returns true if the regions of dropped namespaces are merged. Families and quotas split off each tenant, which would
+--- else leave an empty region forever.
+---@param rules kv.Rules
+---@param params table
+---@return boolean
+local function merges_dropped(rules, params)
+  return params.dropped or rules.has_families or next((rules.view.trace or {}).quota_boundaries or {}) ~= nil
+end
+
+--- Returns true if all namespaces of two neighbours were dropped.
 ---@param left kv.Region
 ---@param right kv.Region
 ---@param stores kv.Stores
@@ -130,7 +140,9 @@ function merge.decide(left, right, stores, params, limits)
   for _, region in ipairs { left, right } do ops = ops + region.reads_per_s + region.writes_per_s end
   if bytes > params.bytes * limits.max_bytes or ops > params.ops * limits.max_ops then return nil end
   -- A start key that is only a namespace number is the start of that namespace. Regions with keys are not merged across it.
-  if #right.start_key <= NAMESPACE_BYTES and not are_dropped(left, right, stores) then return nil, 'a namespace ends with it' end
+  if #right.start_key <= NAMESPACE_BYTES and not (merges_dropped(stores.rules, params) and are_dropped(left, right, stores)) then
+    return nil, 'a namespace ends with it'
+  end
   local obstacle = why_not(left, stores, params) or why_not(right, stores, params)
   if obstacle then return nil, ('with region %s it would be small, but %s'):format(tostring(right.id), obstacle) end
   obstacle = stores.rules:why_apart(left, right)

@@ -65,13 +65,23 @@ describe('merge.decide', function()
     local function merges(end_key, ...)
       local left, right, stores = pair()
       left.start_key, right.start_key, right.end_key = '\0\0\0\3k', '\0\0\0\4', end_key
-      stores.rules.view = { namespaces = { default = { id = 1 }, ... } }
+      stores.rules.view, stores.rules.has_families = { namespaces = { default = { id = 1 }, ... } }, true
       return merge.decide(left, right, stores, params, limits) ~= nil
     end
     assert.is_true(merges('\0\0\0\6', { id = 2 }, { id = 6 }))
     assert.is_true(merges '\0\0\0\6')
     for id = 3, 6 do assert.is_false(merges('\0\0\0\6k', { id = id })) end
     assert.is_false(merges(keys.INF))
+  end)
+
+  it('does that without a family only if the parameter or a quota asks for it', function()
+    local left, right, stores = pair()
+    left.start_key, right.start_key, right.end_key = '\0\0\0\3', '\0\0\0\4', '\0\0\0\5'
+    stores.rules.view = { namespaces = { default = { id = 1 } } }
+    assert.is_nil(merge.decide(left, right, stores, params, limits))
+    assert.is_table(merge.decide(left, right, stores, setmetatable({ dropped = true }, { __index = params }), limits))
+    stores.rules.view.trace = { quota_boundaries = { ['\0\0\0\1'] = 'default' } }
+    assert.is_table(merge.decide(left, right, stores, params, limits))
   end)
 
   it('first moves the smaller region to the stores and the leader of the other', function()

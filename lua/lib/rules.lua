@@ -190,6 +190,7 @@ end
 ---@field view kv.View
 ---@field hard? kv.HardRules
 ---@field soft? kv.SoftRules
+---@field has_families? boolean
 ---@field regions table<kv.U64, kv.RegionRules>
 ---@field shown table<kv.U64, kv.RuleStore>
 ---@field counts table<kv.PlacedRule, table<kv.U64, kv.Counts>>
@@ -221,6 +222,7 @@ local NO_RULES = { terms = { voter = {}, learner = {}, leader = {}, isolating = 
 function rules.of(view)
   local self = setmetatable({ view = view, regions = {}, shown = {}, counts = {}, related = {}, moves = {} }, of_plan)
   self.hard = read_hard(view)
+  for _, rule in ipairs(checked) do self.has_families = self.has_families or rule.scope.family ~= nil end
   if checked[1] then
     local namespaces = view.namespaces
     self.soft = cached('soft', describe(namespaces), function() return soft.place(checked, namespaces) end)
