@@ -77,24 +77,18 @@ local function find_trial()
   return revision.is_on_trial and revision or nil
 end
 
---- On a terminal, warns that a change without --trial will end a running trial.
----@param given table
----@param advice? string
----@return boolean  true: it has warned
-local function warn_of_trial(given, advice)
-  local running = not given.trial and cli.is_interactive() and find_trial()
-  if not running then return false end
-  cli.warn('revision %d is still on trial. This change ends the trial, so no guard will undo either of them: %s', running.revision,
-    advice or 'add --trial 30m to let it go on')
-  return true
-end
-
---- Ends the command unless the user of a terminal wants to end a running trial.
+--- If a change would end a running trial, ends the command with --strict-guards, and else warns on a terminal.
 ---@param given table
 ---@param done string  as in "nothing was set"
 ---@param advice? string
-local function confirm_end_of_trial(given, done, advice)
-  if warn_of_trial(given, advice) and not given.yes then history.ask('End the trial?', 'nothing was ' .. done) end
+local function check_trial(given, done, advice)
+  local running = not given.trial and (given.strict_guards or cli.is_interactive()) and find_trial()
+  if not running then return end
+  advice = advice or 'add --trial 30m to let it go on'
+  if given.strict_guards then
+    cli.fail(cli.NO, 'this would end the trial of revision %d, so nothing was %s: %s, or leave out --strict-guards', running.revision, done, advice)
+  end
+  cli.warn('revision %d is still on trial. This change ends the trial, so no guard will undo either of them: %s', running.revision, advice)
 end
 
 ---@param given table
@@ -160,7 +154,7 @@ local function confirm(new, given)
     if given.strict and not report.at_rest and not report.unfinished then cli.fail(cli.NO, UNKNOWN_SURVIVAL, 'pushed') end
   end
   if lowers and given.strict then cli.fail(cli.NO, LOWER_SURVIVAL, 'pushed') end
-  warn_of_trial(given)
+  check_trial(given, 'pushed')
   if given.yes then return end
   if cli.is_interactive() then
     history.ask(('Push this to %s%s?'):format(cli.endpoint, lowers and ', although keys will survive less' or ''), 'nothing was pushed')
@@ -248,7 +242,7 @@ function changes.set(given)
   if script and (given.strict or places_replicas(given.name)) then
     confirm_survival(given, function() return { params = { [script] = { [name] = value } } } end, 'Set this on %s?', 'set')
   end
-  confirm_end_of_trial(given, 'set')
+  check_trial(given, 'set')
   commit(given, 'policy.set', { name = given.name, value = value, message = given.message, trial_ms = trial_ms })
 end
 
@@ -256,24 +250,22 @@ end
 function changes.unset(given)
   local arguments, trial_ms = { name = given.name, message = given.message }, trial_of(given)
   if given.strict or places_replicas(given.name) then confirm_survival(given, outcome_of(arguments), 'Unset this on %s?', 'unset') end
-  confirm_end_of_trial(given, 'unset')
+  check_trial(given, 'unset')
   commit(given, 'policy.unset', { name = given.name, message = given.message, trial_ms = trial_ms })
 end
 
 ---@param given table
 function changes.rollback(given)
   if given.to and given.folders then cli.usage('give --to or --folders, not both') end
+  if given.baseline and (given.to or given.folders) then cli.usage('--baseline chooses the revision: leave out --to and --folders') end
   local old = cli.call 'policy.revision'
   if given.folders and not old.files then cli.fail(cli.NO, "nothing is pushed: the nodes' folders are in force") end
-  local arguments = { to = given.to, params = given.folders and old.params or nil, base = old.revision, message = given.message }
+  local to = given.baseline and old.baseline or given.to
+  local arguments = { to = to, params = given.folders and old.params or nil, base = old.revision, message = given.message }
   confirm_survival(given, outcome_of(arguments), 'Roll back on %s?', 'rolled back')
   if given.folders then
-    confirm_end_of_trial(given, 'rolled back', 'leave out --folders to undo what is on trial')
-  elseif not given.to and old.baseline and old.is_on_trial then
-    cli.warn('the trial began before revision %d, so this restores its baseline, revision %d; --to %d undoes only the last change',
-      old.revision, old.baseline, old.back)
-    if cli.is_interactive() and not given.yes then history.ask(('Restore revision %d?'):format(old.baseline), 'nothing was rolled back') end
-  elseif not given.to and old.baseline then
+    check_trial(given, 'rolled back', 'leave out --folders to undo what is on trial')
+  elseif not to and old.baseline then
     cli.warn('this restores revision %d, which never passed its trial; `flotilla policy rollback --to %d` restores the last accepted one',
       old.back, old.baseline)
   end

@@ -9,9 +9,9 @@ local TRIAL = { name = 'trial_ms', type = 'integer', doc = 'for so long a guard 
 local TRIAL_OPTION = { name = 'trial', argument = 'TIME', doc = 'roll it back if a guard finds harm within this time, from 1m to 7d' }
 local STRICT = { name = 'strict', doc = 'change nothing if keys would survive less than now, or a guard finds harm' }
 local STRICT_GUARDS = { name = 'strict-guards', implies = 'strict',
-  doc = 'like --strict, and also for harm that it only warns of, or an unfinished preview' }
+  doc = 'like --strict, and also for harm that it only warns of, an unfinished preview, or the end of a trial' }
 local SURVIVAL_OPTIONS = {
-  MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now, or a trial would end' },
+  MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now' },
   { name = 'no-preview', doc = 'do not work that out' }, STRICT, STRICT_GUARDS,
 }
 local SET_OPTIONS = { TRIAL_OPTION, unpack(SURVIVAL_OPTIONS) }
@@ -103,11 +103,11 @@ ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o js
       summary = 'undo the last change of the policy', run = in_program 'rollback',
       options = {
         { name = 'to', argument = 'N', doc = 'restore this revision; 0: as before the first one' },
+        { name = 'baseline', doc = 'also undo the revisions before it that were replaced during their trial' },
         { name = 'folders', doc = "return to the scripts in the nodes' lua_dir" }, unpack(SURVIVAL_OPTIONS),
       },
       detail = [[
-Restores scripts and parameters, as a new revision. Each further rollback goes one more change back. During a trial,
-it restores the last accepted revision.
+Restores scripts and parameters, as a new revision. Each further rollback goes one more change back.
 ]],
       examples = { 'flotilla policy rollback', 'flotilla policy rollback --to 7', 'flotilla policy rollback --folders' },
     },

@@ -39,19 +39,15 @@ errs 'It continues the trial of revision 2, and lasts at least as long. If it fa
 case_of 'a trial survives a restart'
 node_kill
 node_start || die 'the node did not start again'
-until_says '30 min left; a rollback restores revision 1' "$f" policy guards
+until_says '30 min left; if it fails, revision 1 is restored' "$f" policy guards
 
-case_of 'a rollback during a trial goes to the baseline'
-run 1 answer n "$f" policy rollback --no-preview
-errs 'this restores its baseline, revision 1; --to 2 undoes only the last change'
-
-case_of 'a terminal asks before a trial ends'
-run 1 answer n "$f" policy set load.tolerance 0.5
-errs 'revision 3 is still on trial'
-errs 'nothing was set'
+case_of '--strict-guards refuses to end a trial, and a terminal only warns'
+run 1 "$f" policy set load.tolerance 0.5 --strict-guards
+errs 'this would end the trial of revision 3, so nothing was set'
 run 1 answer n "$f" policy push "$tmp/policy" --no-preview
 errs 'add --trial 30m'
-run 0 answer y "$f" policy set load.tolerance 0.5
+run 0 answer n "$f" policy set load.tolerance 0.5
+errs 'revision 3 is still on trial'
 says 'Revision 4'
 
 case_of 'after the trial, a rollback undoes one change'
@@ -64,4 +60,13 @@ case_of 'a pipe is not asked'
 run 0 "$f" policy push "$tmp/policy" --no-preview --trial 30m
 run 0 "$f" policy set load.tolerance 0.5
 errs 'this has ended the trial of revision 6'
+
+case_of 'during a trial, a rollback undoes one change, and with --baseline all'
+for tolerance in 0.1 0.2; do run 0 "$f" policy set load.tolerance $tolerance --trial 30m; done
+run 0 answer n "$f" policy rollback --no-preview
+says 'rollback to 8'
+for tolerance in 0.3 0.4; do run 0 "$f" policy set load.tolerance $tolerance --trial 30m; done
+run 2 "$f" policy rollback --baseline --to 1
+run 0 "$f" policy rollback --no-preview --baseline
+says 'rollback to 10'
 finish

@@ -49,7 +49,7 @@ end
 ---@return string?
 local function trial_status(given)
   if given.trial_left_ms == 0 then return 'goes on while a guard suspects harm, or splits are held back, or a failure may hide harm' end
-  local baseline = given.baseline and ('; a rollback restores revision %d'):format(given.baseline) or ''
+  local baseline = given.baseline and ('; if it fails, revision %d is restored'):format(given.baseline) or ''
   if given.trial_left_ms then return ('%d min left%s'):format(math.ceil(given.trial_left_ms / 60000), baseline) end
   if given.has_passed == false then return 'ended after its overtime, neither passed nor rolled back' end
   return given.has_passed and 'passed' or nil

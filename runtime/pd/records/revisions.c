@@ -221,10 +221,7 @@ err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
     const struct value *in_force =
         pd_is_leader(pd) ? pd_history_last(pd_history_of(pd, app)) : NULL;
     uint64_t number = pd_revision_number(in_force),
-             back = app == PD_POLICY && in_force != NULL && pd_guards_is_on_trial(pd)
-                        ? pd_revision_baseline(in_force)
-                        : value_get_u64(in_force, "back", UINT64_MAX),
-             to = value_get_u64(arguments, "to", back);
+             to = value_get_u64(arguments, "to", value_get_u64(in_force, "back", UINT64_MAX));
     err_t rc = check_base(pd, app, value_get_u64(arguments, "base", number), e);
     if (rc != ERR_OK)
         return rc;

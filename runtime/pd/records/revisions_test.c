@@ -146,7 +146,9 @@ TEST(a_baseline_outlasts_more_trials_than_the_history_keeps)
     }
     CHECK_EQ(count_rows(f, "!pd|revision|"), PD_REVISIONS_KEPT);
     CHECK_EQ(count_rows(f, "!pd|scripts|"), PD_REVISIONS_KEPT);
-    change(f, "rollback", NULL);
+    struct value *to_baseline = value_new(VALUE_MAP);
+    value_set_u64(to_baseline, "to", pd_revision_baseline(pd_revisions_in_force(f->pd)));
+    change(f, "rollback", to_baseline);
     CHECK_OK(pd_revisions_get(f->pd, PD_POLICY, PD_IN_FORCE, &restored, &e), e);
     CHECK_EQ(value_get_u64(&restored, "restores", 0), 1);
     CHECK_EQ(value_get_u64(&restored, "files", 1), 0);
