@@ -222,6 +222,8 @@ return {
     -- Leaders answer reads under a lease, which relies on their clocks. Set it to false on all nodes if virtual
     -- machines may be paused: reads then wait for a round trip to a majority.
     lease_reads = true,
+    -- Leaders report namespaces that keep delaying each other, so that the policy gives them separate regions.
+    separate_namespaces = true,
   },
 
   -- Watches of keys in namespaces of the mode txn.

@@ -192,6 +192,8 @@ return {
     { name = 'lease_reads', type = 'boolean', default = true,
       doc = 'Leaders answer reads under a lease, which relies on their clocks. Set it to false on all nodes if virtual '
         .. 'machines may be paused: reads then wait for a round trip to a majority.' },
+    { name = 'separate_namespaces', type = 'boolean', default = true,
+      doc = 'Leaders report namespaces that keep delaying each other, so that the policy gives them separate regions.' },
   } },
 
   { name = 'watch', type = 'table', doc = 'Watches of keys in namespaces of the mode txn.', options = {

@@ -206,7 +206,7 @@ static uint64_t size_field(lua_State *L, int at, const char *name, uint64_t defa
 }
 
 /* configure(node, { labels =, join =, lua_dir =, capacity =, script_bytes =, instructions =, memory_bytes =,
- * params = }): all fields are optional; `script_bytes` is room beside `capacity`. Call it while the node is down. */
+ * params =, separate_namespaces = }): all fields are optional; `script_bytes` is room beside `capacity`. Call it while the node is down. */
 static int l_configure(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);
@@ -227,6 +227,8 @@ static int l_configure(lua_State *L)
     sim_disk_hide(disk, script_bytes);
     config->policy.instructions = size_field(L, 3, "instructions", config->policy.instructions);
     config->policy.memory_bytes = size_field(L, 3, "memory_bytes", config->policy.memory_bytes);
+    lua_getfield(L, 3, "separate_namespaces");
+    config->region.separate_namespaces = lua_toboolean(L, -1);
     lua_getfield(L, 3, "params");
     if (!lua_isnil(L, -1)) {
         luaL_checktype(L, -1, LUA_TTABLE);

@@ -621,7 +621,7 @@ static void send_heartbeat(struct node_pd_client *a)
     node_reports_put_certificate(n, &a->heartbeat);
     node_quotas_put_usage(n, &a->reports.delays, &a->heartbeat);
     if (!head.disk_hangs) {
-        node_reports_put(&a->reports, n->regions, &a->heartbeat);
+        node_reports_put(&a->reports, n, &a->heartbeat);
         node_operators_put_results(&a->operators, &a->heartbeat);
     }
     a->sent_at = now;

@@ -56,6 +56,7 @@ void node_reports_free(struct node_reports *r)
 /* A heartbeat that is being filled with reports. */
 struct heartbeat_builder {
     struct node_reports *r;
+    const struct config *config;
     struct buf *out;
     const struct bytes *samples; /* keys sampled in all regions, sorted */
     size_t sample_count;
@@ -287,13 +288,16 @@ static bool report_region(void *user, const struct region_info *info)
     builder->unchanged += !changed;
     add_samples(builder, info, &report);
     add_zones(info->zones, &report);
+    if (!builder->config->region.separate_namespaces)
+        report.region.contention.share = 0;
     pd_report_put(builder->out, PD_HEARTBEAT_REPORT, &report);
     return true;
 }
 
-void node_reports_put(struct node_reports *r, struct region_store *regions, struct buf *out)
+void node_reports_put(struct node_reports *r, const struct node *n, struct buf *out)
 {
-    struct heartbeat_builder builder = { .r = r, .out = out };
+    struct region_store *regions = n->regions;
+    struct heartbeat_builder builder = { .r = r, .config = &n->config, .out = out };
     builder.sample_count = region_samples(regions, &builder.samples);
     if (r->report_all)
         (void)region_mark_changed_from(regions, 0, SIZE_MAX);

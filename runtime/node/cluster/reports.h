@@ -20,8 +20,8 @@ void node_reports_init(struct node_reports *r, uint64_t seed);
 void node_reports_free(struct node_reports *r);
 /* Called when the PD leader has changed, or a heartbeat was perhaps lost: the next heartbeat reports all regions. */
 void node_reports_reset(struct node_reports *r);
-/* Appends the reports to a heartbeat. */
-void node_reports_put(struct node_reports *r, struct region_store *regions, struct buf *out);
+/* Appends the reports of the node's regions to a heartbeat. */
+void node_reports_put(struct node_reports *r, const struct node *n, struct buf *out);
 /* Returns true while a joint change is taking away the vote of a peer. */
 bool node_reports_is_in_joint_change(const struct region_info *info);
 /* Fills the report of one region, without sampled keys. The report borrows the other keys from `info`. */
