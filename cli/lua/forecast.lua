@@ -10,9 +10,10 @@ local forecast = {}
 
 local STEP_MS, HURRIED_STEP_MS = 1000, 5000
 local LIMIT_MS = 24 * 3600000
--- The work of a preview is counted in instructions of Lua, so that its verdict is the same on every machine.
-local WORK_MAX, WORK_PER_REGION = 7e7, 2e5 -- the second for each region at the start, and for each split of real data
-local REAL_BYTES = 65536    -- data is finite, but empty regions can be split forever
+-- The work since a preview's last progress is counted in instructions of Lua, so that its verdict is the same on every machine.
+local WORK_MAX, WORK_PER_REGION = 7e7, 2e5 -- the second for each region at the start
+local REAL_BYTES = 65536    -- only a change of so much data is progress: that is finite, but empty regions can be split forever
+local PROGRESS_MAX = 16     -- changes of one region that count as progress
 local VIEW_WORK = 20        -- what a plan costs outside of Lua, for each region
 local WORKING_MS = 60000    -- after an accepted proposal; from then on the preview only waits, which is no work
 local FRUITLESS_MAX = 100   -- steps that accept proposals, while no change is completed
@@ -194,7 +195,7 @@ local function run_to_rest(call, report, quiet_ms, start, effort)
   local repeats, fruitless = {}, 0 -- repeats: region -> how often its last change was made
   local hurried, splits = { pace = 1 }, nil -- splits: until the last call of hurry()
   local busy_ms, work, work_max = start.cooldown_ms, 0, WORK_MAX + WORK_PER_REGION * start.regions
-  local output, accepted_ms = printed.new(), 0
+  local output, accepted_ms, changed = printed.new(), 0, {} -- changed: region -> how often
   report.printed = output.lines
   while ms <= busy_ms + math.min(quiet_ms, LIMIT_MS) do
     if work > effort * work_max or accepted_ms > effort * LIMIT_MS then
@@ -214,7 +215,8 @@ local function run_to_rest(call, report, quiet_ms, start, effort)
       repeats[change.region] = count(report, seen, change)
       fruitless, repeating = 0, repeats[change.region] > REPEATS_MAX and change.region or repeating
       seen.all, seen.last = seen.all + 1, change
-      if change.kind == 'split' and change.bytes >= REAL_BYTES then work_max = work_max + WORK_PER_REGION end
+      changed[change.region] = (changed[change.region] or 0) + 1
+      if change.bytes >= REAL_BYTES and changed[change.region] <= PROGRESS_MAX then work = 0 end
     end
     if seen.all >= CHANGES_IN_FULL and (not splits or report.splits >= splits + REGIONS_PER_PACE) then
       splits = report.splits

@@ -97,6 +97,12 @@ preview 1 --effort 0.05 --strict-guards
 preview 2 --effort 0
 errs 'is not a factor'
 
+case_of 'the limit stops no preview that keeps making progress'
+only rules/costly.lua 'return { may_hold = function(store) for _ = 1, 300 do end return store.id > 3 end }'
+luajit -e "io.write(require 'spec.sim.made_up_capture' { stores = 6, regions = 100 })" >"$tmp/hundred"
+run 0 "$flotilla" policy preview "$own" --from "$tmp/hundred" --effort 0.02 -o json
+says '"at_rest": true'
+
 case_of 'the wait for a long cooldown is no work'
 only rules/none.lua 'return {}'
 preview 0 --effort 0.05 --set pd.cooldown_ms=3600000 --replay none -o json
