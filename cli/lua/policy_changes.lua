@@ -86,7 +86,8 @@ local function check_trial(given, done, advice)
   if not running then return end
   advice = advice or 'add --trial 30m to let it go on'
   if given.strict_guards then
-    cli.fail(cli.NO, 'this would end the trial of revision %d, so nothing was %s: %s, or leave out --strict-guards', running.revision, done, advice)
+    cli.fail(cli.NO, 'this would end the trial of revision %d, so nothing was %s: %s, or leave out --strict-guards',
+      running.revision, done, advice)
   end
   cli.warn('revision %d is still on trial. This change ends the trial, so no guard will undo either of them: %s', running.revision, advice)
 end

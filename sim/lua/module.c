@@ -206,7 +206,8 @@ static uint64_t size_field(lua_State *L, int at, const char *name, uint64_t defa
 }
 
 /* configure(node, { labels =, join =, lua_dir =, capacity =, script_bytes =, instructions =, memory_bytes =,
- * params =, separate_namespaces = }): all fields are optional; `script_bytes` is room beside `capacity`. Call it while the node is down. */
+ * params =, separate_namespaces = }): all fields are optional; `script_bytes` is room beside `capacity`.
+ * Call it while the node is down. */
 static int l_configure(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);

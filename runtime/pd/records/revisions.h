@@ -8,7 +8,7 @@
  *   stamp         identifies it, also if a recovery has lost revisions and their numbers are used again
  *   at_ms, who, message, action ("push", "set" or "rollback"), is_automatic, restores (a number)
  *   back          the revision that a person's rollback from this one restores
- *   baseline      only if `back` was replaced on trial: the last accepted revision, which an automatic rollback restores
+ *   baseline      only if `back` was replaced on trial: the last accepted revision, which automatic rollbacks restore
  *   trial_ms      for so long a guard may roll it back (plan/guards.c); that rollback has `by_guard`
  *   params        "script.name" -> value
  *   sets, unsets  the name of the parameter that it has changed; value: the new one, if that is short
