@@ -148,6 +148,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind upgrades 1 tests/upgrade/gate-upgrade-follow.sh
     run_kind upgrades 1 tests/upgrade/gate-upgrade-standby.sh
     run_kind upgrades 1 tests/upgrade/package-upgrade.sh
+    run_kind upgrades 1 tests/upgrade/answers.sh
     run_kind upgrade-kills 2 tests/upgrade/gate-upgrade-killed.sh 2
     [ -n "${rounds[released-specs]:-}" ] || run_kind released-specs 1 tests/upgrade/released_specs.sh all # its seeds are fixed
     run_kind rule-seeds 10 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/combinations_spec.lua
