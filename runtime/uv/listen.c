@@ -117,7 +117,6 @@ static void open_accepted(struct listener *l, int fd)
         env_stream_close(world_stream_env(stream));
         return;
     }
-    world->stats.accepted++;
     l->accept(l->user, world_stream_env(stream));
 }
 

@@ -329,7 +329,6 @@ struct world_stream *world_stream_new(struct world *world, enum world_stream_kin
     (void)rc;
     s->uv.handle.data = s;
     world->open_handles++;
-    world->stats.streams++;
     return s;
 }
 
@@ -349,7 +348,6 @@ static void on_closed(uv_handle_t *handle)
     struct world *world = world_of_stream(s);
     world_complete_writes(world); /* `closed` must come after the `done` of every write */
     world->closing--;
-    world->stats.streams--;
     const struct env_stream_ops *ops = s->ops;
     void *user = s->user;
     free(s->iov);

@@ -183,13 +183,6 @@ bool world_complete_writes(struct world *world)
 
 /* ---- Turns of the event loop ---- */
 
-/* Counts a duration in a histogram of struct world_stats. */
-static void count_log2(uint64_t histogram[WORLD_HISTOGRAM], uint64_t ns)
-{
-    unsigned bucket = ns == 0 ? 0 : 63 - (unsigned)__builtin_clzll(ns);
-    histogram[bucket < WORLD_HISTOGRAM ? bucket : WORLD_HISTOGRAM - 1]++;
-}
-
 static void fire_timers(struct world *world)
 {
     uint64_t due = env_timers_next(&world->env);
@@ -198,7 +191,6 @@ static void fire_timers(struct world *world)
     uint64_t now = ops_now(&world->env);
     if (due > now)
         return;
-    count_log2(world->stats.late_log2, now - due);
     env_timers_fire(&world->env, now);
 }
 
@@ -265,7 +257,6 @@ static void on_prepare(uv_prepare_t *prepare)
     world->stats.turns++;
     world->stats.busy_ns += took;
     world->stats.longest_ns = took > world->stats.longest_ns ? took : world->stats.longest_ns;
-    count_log2(world->stats.turn_log2, took);
     atomic_store(&world->asleep, true);
     /* A thread that has queued work just before `asleep` was set sends no wakeup, so check the queues again. */
     if (more || work_is_waiting(world)) {

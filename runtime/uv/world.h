@@ -36,17 +36,10 @@ MUST_USE err_t world_numeric_address(const char *address, char ret[WORLD_ADDRESS
 
 /* Statistics of the loop, for metrics. Loop thread only. The length of a turn is the time for its jobs, timers, hooks
  * and writes. The time for events, such as reads, is not measured. */
-enum { WORLD_HISTOGRAM = 40 };
 struct world_stats {
     uint64_t turns;
     uint64_t busy_ns;    /* the length of all turns together */
     uint64_t longest_ns; /* the longest turn */
-    /* turns by length: element i counts those of 2^i to 2^(i+1) ns */
-    uint64_t turn_log2[WORLD_HISTOGRAM];
-    /* delays of timers, counted in the same way; of timers that fire together, only the longest delay counts */
-    uint64_t late_log2[WORLD_HISTOGRAM];
-    uint64_t streams;  /* currently open */
-    uint64_t accepted; /* number of accepted connections */
     /* how many times accepting has paused for 100 ms, because too few file descriptors were free (see listen.c) */
     uint64_t accept_pauses;
 };

@@ -529,13 +529,7 @@ TEST(stats_show_a_long_turn)
     world_run(machine.world);
     struct world_stats stats;
     world_stats(machine.world, &stats);
-    uint64_t turns = 0, timer_delays = 0;
-    for (int i = 0; i < WORLD_HISTOGRAM; i++) {
-        turns += stats.turn_log2[i];
-        timer_delays += stats.late_log2[i];
-    }
-    CHECK_EQ(turns, stats.turns);
-    CHECK(timer_delays > 0);
+    CHECK(stats.turns > 0);
     CHECK(stats.longest_ns >= 3000000);
     CHECK(stats.busy_ns >= stats.longest_ns);
     machine_close(&machine);
