@@ -359,7 +359,7 @@ static err_t open_store(struct node *n, struct err *e)
     struct pd_tso_config tso = { .window_ms = config->tso.window_ms,
                                  .count_max = config->tso.count_max,
                                  .waiting_max = TSO_WAITING_MAX };
-    n->parts->oracle = pd_tso_open(n->env, n->log, n->store, n->regions, &tso);
+    n->parts->oracle = pd_tso_open(n->env, n->store, n->regions, &tso);
     n->store_check = node_store_check_new(n);
     rc = node_eventual_open(n, &n->parts->eventual, e);
     if (rc == ERR_OK)

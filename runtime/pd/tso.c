@@ -19,7 +19,6 @@ enum { BEHIND_MS = 1000 };
 
 struct pd_tso {
     struct env *env;
-    struct logger *log;
     struct storage *store;
     struct region_store *regions;
     struct pd_tso_config config;
@@ -300,12 +299,11 @@ static void prove(struct pd_tso *t)
 
 /* ---- The interface ------------------------------------------------------------------------ */
 
-struct pd_tso *pd_tso_open(struct env *env, struct logger *log, struct storage *store,
-                           struct region_store *regions, const struct pd_tso_config *config)
+struct pd_tso *pd_tso_open(struct env *env, struct storage *store, struct region_store *regions,
+                           const struct pd_tso_config *config)
 {
     struct pd_tso *t = must_calloc(1, sizeof *t);
     t->env = env;
-    t->log = log;
     t->store = store;
     t->regions = regions;
     t->config = *config;

@@ -31,8 +31,8 @@ struct pd_tso_config {
 };
 
 /* `regions` and `store` must outlive the result. */
-struct pd_tso *pd_tso_open(struct env *env, struct logger *log, struct storage *store,
-                           struct region_store *regions, const struct pd_tso_config *config);
+struct pd_tso *pd_tso_open(struct env *env, struct storage *store, struct region_store *regions,
+                           const struct pd_tso_config *config);
 /* Ends the waiting requests with UNAVAILABLE. region_store_stop() must follow: it ends the requests that wait
  * for a region_barrier() under way. */
 void pd_tso_stop(struct pd_tso *t);

@@ -59,7 +59,7 @@ static void machine_start(struct machine *m)
     }
     CHECK_OK(rc, e);
     CHECK_OK(region_store_open(m->env, NULL, m->store, &region_config, &m->regions, &e), e);
-    m->oracle = pd_tso_open(m->env, NULL, m->store, m->regions, &m->config);
+    m->oracle = pd_tso_open(m->env, m->store, m->regions, &m->config);
 }
 
 static struct machine *machine_new(uint64_t seed)

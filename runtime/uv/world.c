@@ -28,7 +28,6 @@ enum { ROUNDS_MAX = 4 };
 
 struct signal_watch {
     struct list link; /* in world->signals */
-    struct world *world;
     uv_signal_t handle;
     void (*fired)(void *user, int signum);
     void *user;
@@ -311,7 +310,6 @@ err_t world_on_signal(struct world *world, int signum, void (*fired)(void *user,
                       void *user, struct err *e)
 {
     struct signal_watch *watch = must_calloc(1, sizeof *watch);
-    watch->world = world;
     watch->fired = fired;
     watch->user = user;
     int rc = uv_signal_init(&world->loop, &watch->handle);

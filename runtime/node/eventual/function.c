@@ -22,7 +22,6 @@ enum {
 struct eventual_function {
     struct eventual_functions *all;
     struct account *account;
-    uint32_t ns;
     /* guarded by `all->lock` */
     struct script_merge *script; /* NULL: its Lua state is not open */
     uint64_t used_at;            /* value of `all->uses` at its last call */
@@ -52,7 +51,6 @@ struct eventual_function *eventual_function_find(struct node_eventual *v, uint32
     must(map_put_u64(&v->functions->by_ns, ns, f, NULL));
     f->all = v->functions;
     f->account = &v->node->memory.lua;
-    f->ns = ns;
     f->len = found->function.len;
     memcpy(f->text, found->function.data, f->len);
     return f;

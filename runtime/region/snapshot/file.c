@@ -186,7 +186,6 @@ err_t region_snapshot_file_remove(struct region_snapshot_file *s, struct err *e)
 }
 
 struct cleanup {
-    struct env *env;
     char *directory;
     bool (*wanted)(void *user, const char *name);
     void *user;
@@ -206,9 +205,9 @@ err_t region_snapshot_file_remove_others(struct env *env, const char *store_path
                                          bool (*wanted)(void *user, const char *name), void *user,
                                          struct err *e)
 {
-    struct cleanup cleanup = {
-        .env = env, .directory = snap_directory_new(store_path), .wanted = wanted, .user = user
-    };
+    struct cleanup cleanup = { .directory = snap_directory_new(store_path),
+                               .wanted = wanted,
+                               .user = user };
     err_t rc = env_dir_list(env, cleanup.directory, add_unwanted_file, &cleanup, e);
     for (size_t at = 0; rc == ERR_OK && at < cleanup.names.len;) {
         const char *name = (const char *)cleanup.names.data + at;
