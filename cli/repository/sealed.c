@@ -8,6 +8,7 @@
 #include "base/codec.h"
 #include "base/digest.h"
 #include "base/must.h"
+#include "base/u64.h"
 
 enum {
     CHUNK_BYTES = 256 << 10,
@@ -28,11 +29,6 @@ struct sealed {
     size_t len, taken; /* plain bytes in `chunk`; those that a reader has returned */
     uint8_t key[SEALED_KEY_BYTES], chunk[CHUNK_BYTES + TAG_BYTES];
 };
-
-static size_t lesser(uint64_t a, uint64_t b)
-{
-    return (size_t)(a < b ? a : b);
-}
 
 static struct bytes described(const struct sealed *s, const char *name)
 {
@@ -126,7 +122,7 @@ static err_t write_chunk(struct sealed *s, struct err *e)
     digest_add(&s->digest, rest);
     s->len = 0;
     while (rc == ERR_OK && rest.len > 0 &&
-           take_bytes(&rest, lesser(rest.len, rest_of_file(s)), &part)) {
+           take_bytes(&rest, u64_min(rest.len, rest_of_file(s)), &part)) {
         rc = open_file(s, /* writes */ true, e);
         if (rc == ERR_OK)
             rc = transfer_write(&s->file, part, e);
@@ -140,7 +136,7 @@ static err_t write_chunk(struct sealed *s, struct err *e)
 err_t sealed_write(struct sealed *s, struct bytes bytes, struct err *e)
 {
     struct bytes part;
-    while (bytes.len > 0 && take_bytes(&bytes, lesser(bytes.len, CHUNK_BYTES - s->len), &part)) {
+    while (bytes.len > 0 && take_bytes(&bytes, u64_min(bytes.len, CHUNK_BYTES - s->len), &part)) {
         memcpy(s->chunk + s->len, part.data, part.len);
         s->len += part.len;
         if (s->len == CHUNK_BYTES && write_chunk(s, e) != ERR_OK)
@@ -175,7 +171,7 @@ static err_t fetch(struct sealed *s, size_t len, struct err *e)
 {
     for (size_t have = 0, got = 0, failures = 0; have < len; have += got) {
         if (open_file(s, /* writes */ false, e) != ERR_OK ||
-            transfer_read(&s->file, s->chunk + have, lesser(len - have, rest_of_file(s)), &got,
+            transfer_read(&s->file, s->chunk + have, u64_min(len - have, rest_of_file(s)), &got,
                           e) != ERR_OK)
             return e->code;
         s->offset += got;
@@ -205,7 +201,7 @@ static bool open_box(struct sealed *s)
 static err_t read_chunk(struct sealed *s, struct err *e)
 {
     uint8_t nonce[NONCE_BYTES] = { 0 };
-    size_t len = lesser(sizeof s->chunk, s->bytes - s->offset);
+    size_t len = u64_min(sizeof s->chunk, s->bytes - s->offset);
     if (s->chunks == 0 && !open_box(s))
         return err_set(e, ERR_PERMISSION_DENIED, "it is encrypted for another key");
     if (fetch(s, len, e) != ERR_OK)
@@ -225,7 +221,7 @@ err_t sealed_read(struct sealed *s, void *to, size_t len, size_t *got, struct er
 {
     if (s->taken == s->len && s->offset < s->bytes && read_chunk(s, e) != ERR_OK)
         return e->code;
-    *got = lesser(len, s->len - s->taken);
+    *got = u64_min(len, s->len - s->taken);
     memcpy(to, s->chunk + s->taken, *got);
     s->taken += *got;
     return ERR_OK;
@@ -240,9 +236,9 @@ err_t sealed_digest(struct sealed *s, struct progress *progress, struct value *r
     struct value *parts = value_set(ret, "parts");
     value_put_list(parts);
     for (s->offset = from; s->offset < s->bytes;) {
-        size_t len = lesser(sizeof s->chunk, s->bytes - s->offset);
+        size_t len = u64_min(sizeof s->chunk, s->bytes - s->offset);
         if (part_bytes != 0)
-            len = lesser(len, part_bytes - s->offset % part_bytes);
+            len = u64_min(len, part_bytes - s->offset % part_bytes);
         if (fetch(s, len, e) != ERR_OK)
             return e->code;
         digest_add(&s->digest, bytes_from(s->chunk, len));

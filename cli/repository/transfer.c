@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/must.h"
+#include "base/u64.h"
 #include "progress.h"
 #include "watchdog.h"
 
@@ -30,11 +31,6 @@ bool transfer_is_local(const char *path)
 }
 
 /* ---- Progress ---- */
-
-static uint64_t lesser(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 static void note_progress(struct transfer *t, uint64_t bytes)
 {
@@ -59,7 +55,7 @@ static void note_io(struct transfer *t, uint64_t waited_ms)
     uint64_t io = t->pace.io + (t->pace.written > 0 ? waited_ms * 256 : 0);
     if (in != NULL && out != NULL)
         io = strtoull((t->pace.written > 0 ? out : in) + strlen("rchar:"), NULL, 10);
-    uint64_t counted = io > t->pace.io ? lesser(io - t->pace.io, t->pace.credit) : 0;
+    uint64_t counted = io > t->pace.io ? u64_min(io - t->pace.io, t->pace.credit) : 0;
     t->pace.io = io;
     t->pace.credit -= counted;
     note_progress(t, counted);
@@ -71,7 +67,7 @@ static err_t wait_a_while(struct transfer *t, int fd, short events, int ms, stru
     uint64_t began = progress_now();
     int ready = poll(&(struct pollfd){ .fd = fd, .events = events }, 1, ms);
     uint64_t waited =
-        lesser(progress_now() - began, LOOK_MS); /* this process may have been stopped */
+        u64_min(progress_now() - began, LOOK_MS); /* this process may have been stopped */
     t->pace.idle_ms += waited;
     if (ready == 0)
         note_io(t, waited);
@@ -241,7 +237,7 @@ err_t transfer_write(struct transfer *t, struct bytes bytes, struct err *e)
             bytes = bytes_from(bytes.data + n, bytes.len - (size_t)n);
             note_progress(t, (uint64_t)n);
             t->pace.written += (uint64_t)n;
-            t->pace.credit = 2 * lesser(t->pace.written, BUFFERED_BYTES);
+            t->pace.credit = 2 * u64_min(t->pace.written, BUFFERED_BYTES);
         } else if (error == EAGAIN && t->rclone != 0) {
             if (wait_a_while(t, t->fd, POLLOUT, LOOK_MS, e) != ERR_OK)
                 return e->code;

@@ -51,6 +51,7 @@ add_layer(base
     test.h
     tso.h
     txn_wire.h
+    u64.h
     units.h amount.h
     utf8.h
     value.h value_msgpack.h

@@ -1,11 +1,7 @@
 /* The last timestamp is one packed number, so a new one is made with a single compare-and-swap. Adding 1 to it also
  * carries from logical to physical. */
 #include "base/hlc.h"
-
-static uint64_t max_u64(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
+#include "base/u64.h"
 
 int hlc_compare(struct hlc_parts a, struct hlc_parts b)
 {
@@ -41,7 +37,7 @@ static err_t make_stamp(struct hlc *h, uint64_t wall_ms, uint64_t floor, uint64_
     raise_to(&h->wall_high, wall_ms);
     uint64_t last = atomic_load(&h->last), next;
     do {
-        uint64_t base = max_u64(last, floor);
+        uint64_t base = u64_max(last, floor);
         if (wall_ms > hlc_physical(base)) {
             next = hlc_pack(wall_ms, 0);
         } else {
@@ -102,9 +98,9 @@ uint64_t hlc_bound_wanted(const struct hlc *h, uint64_t wall_ms)
      * until the wall clock has caught up. A higher bound would do harm: the next run begins above the bound, so each
      * quick restart would move the timestamps further ahead, until other nodes refuse them. */
     uint64_t ahead = h->config.bound_ahead_ms, after_last_ms = hlc_physical(hlc_last(h)) + 1;
-    if (ahead == 0 || atomic_load(&h->bound) >= max_u64(wall_ms + ahead / 2, after_last_ms) + 1)
+    if (ahead == 0 || atomic_load(&h->bound) >= u64_max(wall_ms + ahead / 2, after_last_ms) + 1)
         return 0;
-    return max_u64(wall_ms + ahead, after_last_ms) + 1;
+    return u64_max(wall_ms + ahead, after_last_ms) + 1;
 }
 
 void hlc_bound_saved(struct hlc *h, uint64_t bound_ms)
@@ -128,7 +124,7 @@ struct hlc_interval hlc_uncertainty(const struct hlc *h, uint64_t wall_ms)
     uint64_t offset = h->config.max_offset_ms;
     return (struct hlc_interval){
         .earliest_ms = wall_ms > offset ? wall_ms - offset : 0,
-        .latest_ms = max_u64(wall_ms, hlc_physical(hlc_last(h))) + offset,
+        .latest_ms = u64_max(wall_ms, hlc_physical(hlc_last(h))) + offset,
     };
 }
 

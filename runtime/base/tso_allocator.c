@@ -3,10 +3,7 @@
 
 #include <assert.h>
 
-static uint64_t max_u64(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
+#include "base/u64.h"
 
 /* Returns an oracle whose first timestamp is `next` or a higher one. It has no saved window yet. */
 static struct tso tso_at(uint32_t count_max, uint32_t ahead_ms, uint64_t next)
@@ -23,7 +20,7 @@ err_t tso_start(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t n
             e, ERR_DATA_LOSS,
             "the saved window of the timestamp oracle is missing; starting without it "
             "could repeat timestamps: replace this store, or restore a backup into a new cluster");
-    *t = tso_at(count_max, ahead_ms, tso_pack(max_u64(saved_end_ms, now_ms) + guard_ms, 0));
+    *t = tso_at(count_max, ahead_ms, tso_pack(u64_max(saved_end_ms, now_ms) + guard_ms, 0));
     return ERR_OK;
 }
 
@@ -31,7 +28,7 @@ err_t tso_start(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t n
  * later. `needed_ms` is the physical part of the next timestamp, which the window must include. */
 static uint64_t next_window(const struct tso *t, uint64_t now_ms, uint64_t needed_ms)
 {
-    return max_u64(now_ms + t->ahead_ms, needed_ms + 1);
+    return u64_max(now_ms + t->ahead_ms, needed_ms + 1);
 }
 
 err_t tso_take(struct tso *t, uint64_t now_ms, uint32_t count, struct tso_answer *ret,
@@ -40,7 +37,7 @@ err_t tso_take(struct tso *t, uint64_t now_ms, uint32_t count, struct tso_answer
     if (count == 0 || count > t->count_max)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "%u timestamps requested; the count must be 1 to %u", count, t->count_max);
-    uint64_t first = max_u64(t->next, tso_pack(now_ms, 0));
+    uint64_t first = u64_max(t->next, tso_pack(now_ms, 0));
     /* all timestamps of a request must have the same millisecond */
     if (tso_logical(first) + count > TSO_COUNT_MAX)
         first = tso_pack(tso_physical(first) + 1, 0);
@@ -72,5 +69,5 @@ uint64_t tso_window_wanted(const struct tso *t, uint64_t now_ms)
 
 void tso_window_saved(struct tso *t, uint64_t window_end_ms)
 {
-    t->window_end_ms = max_u64(t->window_end_ms, window_end_ms);
+    t->window_end_ms = u64_max(t->window_end_ms, window_end_ms);
 }

@@ -23,6 +23,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/u64.h"
+
 static const uint64_t ms = 1000000;
 
 /* ---- Receiving ---- */
@@ -523,11 +525,6 @@ static void conn_closed(void *user)
     net_conn_free_if_done(c);
 }
 
-static uint64_t earlier(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* Returns how long an open connection may be without traffic. */
 static uint32_t idle_limit_ms(const struct net_conn *c)
 {
@@ -577,13 +574,13 @@ uint64_t net_conn_check_timeouts(struct net_conn *c, uint64_t now)
         /* there is no timeout while the client only waits for the responses to running requests */
         due = c->last_traffic + idle_limit_ms(c) * ms;
     if (c->partial_since != 0 && !c->paused)
-        due = earlier(due, c->partial_since + l->idle_ms * ms);
+        due = u64_min(due, c->partial_since + l->idle_ms * ms);
     if (c->slow_since != 0 && c->slow_since + l->slow_ms * ms < due) {
         due = c->slow_since + l->slow_ms * ms;
         closed_count = &stats->slow_closed;
     }
     if (due > now)
-        return checks_session ? earlier(due, now + NET_SESSION_CHECK_MS * ms) : due;
+        return checks_session ? u64_min(due, now + NET_SESSION_CHECK_MS * ms) : due;
     if (c->state != NET_CONN_LINGER)
         ++*closed_count;
     /* Only an idle peer gets an error frame with the reason. A slow peer would not read the frame anyway. */

@@ -7,6 +7,7 @@
 #include "base/hlc.h"
 #include "base/map.h"
 #include "base/must.h"
+#include "base/u64.h"
 
 enum { OP_BYTES = 64 }; /* of an encoded op, besides its bytes */
 
@@ -63,19 +64,14 @@ void txn_draft_begin(struct txn_draft *d, const struct txn_draft_call *call)
     d->used.rows = d->used.read_bytes = 0;
 }
 
-static size_t greater(size_t a, size_t b)
-{
-    return a > b ? a : b;
-}
-
 void txn_draft_widen(struct txn_draft *d, const struct txn_size *wide)
 {
     struct txn_size *max = &d->call.max;
-    max->reads = (uint32_t)greater(max->reads, wide->reads);
-    max->read_bytes = greater(max->read_bytes, wide->read_bytes);
+    max->reads = (uint32_t)u64_max(max->reads, wide->reads);
+    max->read_bytes = u64_max(max->read_bytes, wide->read_bytes);
     max->writes =
-        (uint32_t)greater(max->writes, d->call.has_parts ? wide->writes : TXN_DRAFT_KEYS_MAX);
-    max->write_bytes = greater(max->write_bytes, d->call.has_parts ? wide->write_bytes : 0);
+        (uint32_t)u64_max(max->writes, d->call.has_parts ? wide->writes : TXN_DRAFT_KEYS_MAX);
+    max->write_bytes = u64_max(max->write_bytes, d->call.has_parts ? wide->write_bytes : 0);
     d->call.is_wide = true;
 }
 
@@ -149,7 +145,7 @@ static err_t check_size(const struct txn_draft *d, const struct txn_op *op, bool
                        remedy_for_writes(d, " (procedures.writes); continue in another call"));
     size_t key_bytes = d->used.key_bytes + (is_new ? op->key.len + TXN_KEY_OVERHEAD : 0);
     if (!call->has_parts &&
-        key_bytes + greater(op->value.len, d->used.largest_value) > TXN_DRAFT_KEY_BYTES_MAX)
+        key_bytes + u64_max(op->value.len, d->used.largest_value) > TXN_DRAFT_KEY_BYTES_MAX)
         return err_set(e, ERR_TOO_LARGE,
                        "the written keys and the largest value have more than %d bytes together%s",
                        TXN_DRAFT_KEY_BYTES_MAX, remedy_for_writes(d, ""));

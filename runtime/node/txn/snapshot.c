@@ -15,17 +15,13 @@
 #include "base/duration.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "base/u64.h"
 #include "cluster/routes.h"
 #include "proto/txnpb.h"
 #include "read.h"
 
 /* An idle region need not log a stamp for each snapshot, so a fresh one may be this old, or a tenth of the history. */
 enum { FRESH_MS_MAX = 1000 };
-
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 static uint64_t ms_before(uint64_t stamp, uint64_t ms)
 {
@@ -50,7 +46,7 @@ uint64_t txn_history_floor(const struct node_txn *t, uint32_t ns)
 {
     const struct mode *mode = &find_namespace(t, ns)->mode;
     uint64_t floor = txn_floor(region_hlc_certain(t->node->regions), mode->history_s);
-    return mode->history_s != 0 ? greater(floor, mode->history_since) : UINT64_MAX;
+    return mode->history_s != 0 ? u64_max(floor, mode->history_since) : UINT64_MAX;
 }
 
 /* `too_old`: the code for a stamp below the floor. */
@@ -279,7 +275,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     for (uint32_t i = 0; is_valid && i < part->count; i++) {
         struct piece *p = &f->pieces[part->items[i]];
         struct bytes next = from_pb(m->next_key);
-        f->stamp = greater(f->stamp, m->stamp);
+        f->stamp = u64_max(f->stamp, m->stamp);
         if (next.len == 0 || (p->end.len > 0 && bytes_compare(next, buf_bytes(&p->end)) >= 0)) {
             fan_out_settle(&f->fan, part->items[i]);
         } else if (bytes_compare(next, buf_bytes(&p->rest)) > 0) {
@@ -317,7 +313,7 @@ static void leaders_asked(struct fan_out *fan)
     uint64_t tenth_ms = mode->history_s * UINT64_C(100);
     uint64_t oldest = ms_before(region_hlc_certain(fan->node->regions),
                                 tenth_ms < FRESH_MS_MAX ? tenth_ms : FRESH_MS_MAX);
-    uint64_t stamp = greater(f->stamp, greater(oldest, mode->history_since));
+    uint64_t stamp = u64_max(f->stamp, u64_max(oldest, mode->history_since));
     fan_out_free(fan);
     f->done(f->user, e.code == ERR_OK ? stamp : 0, &e);
     free(f->pieces);

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/u64.h"
 #include "region_int.h"
 #include "storage/rows.h"
 
@@ -102,25 +103,20 @@ void region_drop_old(struct region_store *rs, uint64_t region)
 
 /* ---- Ids ---------------------------------------------------------------------------------- */
 
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 uint64_t region_greatest_id(struct region_store *rs)
 {
     uint64_t id = 0;
     for (size_t i = 0; i < rs->ranges.count; i++) {
         const struct region *r = rs->ranges.items[i]->region;
         if (r != NULL)
-            id = greater(id, greater(r->meta.id, r->peer));
+            id = u64_max(id, u64_max(r->meta.id, r->peer));
     }
     map_for_each(removed, &rs->tombstones) {
         const struct region_tombstone *gone = removed->value;
-        id = greater(id, greater(removed->id, gone->peer == REGION_ENDED ? 0 : gone->peer));
+        id = u64_max(id, u64_max(removed->id, gone->peer == REGION_ENDED ? 0 : gone->peer));
     }
     map_for_each(uninit, &rs->uninit)
-        id = greater(id, uninit->id);
+        id = u64_max(id, uninit->id);
     return id;
 }
 
@@ -322,7 +318,7 @@ static err_t add_meta(struct region_store *rs, const struct region_sole *w,
                                 .conf = { .n = 1, .voters = 1, .id = { w->peer } },
                                 .store = { rs->store_id },
                                 .end_unbounded = w->end_unbounded };
-    uint64_t missed_until = greater(hlc_last(&rs->clock.hlc), w->fence_hlc);
+    uint64_t missed_until = u64_max(hlc_last(&rs->clock.hlc), w->fence_hlc);
     region_meta_record_entry(&meta, missed_until, /* merged_with */ 0);
     err_t rc = buf_append(&meta.start, w->start);
     if (rc == ERR_OK)

@@ -2,6 +2,7 @@
 
 #include "base/container.h"
 #include "base/duration.h"
+#include "base/u64.h"
 #include "region/lost_majority.h"
 #include "region_int.h"
 
@@ -11,16 +12,6 @@
 enum { DISK_SHARE = 10 };                        /* the default limit is the disk divided by this */
 #define UNKNOWN_SHARE_BYTES (UINT64_C(16) << 30) /* if the disk does not report its size */
 enum { NOT_HEARD = 1 }; /* `keep_after` from a start until the first heartbeat */
-
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
-static uint64_t lesser(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 /* ---- Keeping ---- */
 
@@ -82,7 +73,7 @@ void region_change_log_keep_after(struct region_store *rs, uint64_t stamp)
 {
     struct region_change_log *log = &rs->change_log;
     if (stamp == 0 && log->keep_after > NOT_HEARD)
-        log->until = lesser(log->until, env_now(rs->env) + RETIRED_NS);
+        log->until = u64_min(log->until, env_now(rs->env) + RETIRED_NS);
     log->keep_after = stamp;
     set_policy(rs);
     region_change_log_sync(rs);
@@ -137,7 +128,7 @@ static void walk_to(struct walk *w, struct bytes key)
         if (note.until != 0 || (note.keys.end.len > 0 && bytes_compare(note.keys.end, key) <= 0))
             continue;
         bool has_key = bytes_compare(note.keys.start, key) <= 0;
-        w->since = has_key ? greater(w->since, note.since) : w->since;
+        w->since = has_key ? u64_max(w->since, note.since) : w->since;
         end_at(w, has_key ? note.keys.end : note.keys.start);
     }
 }
@@ -167,7 +158,7 @@ static bool is_in_doubt(const struct region *r)
 void region_change_log_leave(struct region *r, const struct storage_range *keys)
 {
     /* Less 1, because the next entry may share the stamp of the last one. */
-    uint64_t safe = greater(r->safe.times[REGION_SAFE_SAVED], r->applied_hlc);
+    uint64_t safe = u64_max(r->safe.times[REGION_SAFE_SAVED], r->applied_hlc);
     struct storage_changes_note note = { .until = safe > 0 ? safe - 1 : 0 };
     struct storage_range rest = *keys;
     struct walk w = { 0 };
@@ -200,7 +191,7 @@ void region_change_log_survey(struct region_store *rs, uint64_t from, uint64_t t
                                               : REGION_CHANGES_LATE;
         for (struct storage_range rest = rs->ranges.items[i]->keys;
              take_keys(&w, &rest, &span.keys);) {
-            uint64_t since = is_in_doubt(r) ? UINT64_MAX : lesser(w.since, r->applied_hlc);
+            uint64_t since = is_in_doubt(r) ? UINT64_MAX : u64_min(w.since, r->applied_hlc);
             span.since = from;
             span.state = since > from ? REGION_CHANGES_LOST : state;
             each(user, &span);
@@ -212,8 +203,8 @@ void region_change_log_survey(struct region_store *rs, uint64_t from, uint64_t t
     }
     for (struct bytes rest = buf_bytes(&w.notes); storage_changes_next_note(&rest, &note);) {
         struct region_changes_span span = { .keys = note.keys,
-                                            .since = greater(greater(note.since, w.floor), from),
-                                            .until = lesser(note.until, to),
+                                            .since = u64_max(u64_max(note.since, w.floor), from),
+                                            .until = u64_min(note.until, to),
                                             .state = REGION_CHANGES_WHOLE };
         if (span.since < span.until)
             each_part(user, &span);

@@ -2,6 +2,7 @@
 #include "region/background.h"
 
 #include "base/duration.h"
+#include "base/u64.h"
 #include "region_int.h"
 #include "storage/rows.h"
 
@@ -40,15 +41,10 @@ void region_background_report(struct region_store *rs, struct region_store_statu
         rs->maintenance.activity.writes || rs->maintenance.last_activity.writes;
 }
 
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 void region_background_received(struct region_store *rs, const struct region_store_status *status)
 {
     struct region_background_activity *activity = &rs->maintenance.activity;
-    activity->others_slowdown = greater(activity->others_slowdown, status->slowdown);
+    activity->others_slowdown = u64_max(activity->others_slowdown, status->slowdown);
     activity->others_write |= status->background_writes;
 }
 
@@ -58,8 +54,8 @@ unsigned region_background_slowdown(struct region_store *rs, unsigned most)
     uint64_t others = /* a full disk needs the space that this work frees */
         rs->stats.disk_full
             ? 1
-            : greater(m->activity.others_slowdown, m->last_activity.others_slowdown);
-    return (unsigned)greater(env_budget_slowdown(storage_budget(rs->store), most),
+            : u64_max(m->activity.others_slowdown, m->last_activity.others_slowdown);
+    return (unsigned)u64_max(env_budget_slowdown(storage_budget(rs->store), most),
                              others < most ? others : most);
 }
 

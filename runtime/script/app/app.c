@@ -10,6 +10,7 @@
 
 #include "base/duration.h"
 #include "base/must.h"
+#include "base/u64.h"
 #include "base/utf8.h"
 #include "policy/lint.h"
 #include "policy/sources.h"
@@ -471,33 +472,23 @@ static int l_collect(lua_State *L)
     return 0;
 }
 
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
-static uint64_t lesser(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 static void set_budgets(struct script_app *app, bool is_builtin, const struct script_app_room *room)
 {
     struct script_state *s = app->state;
     const struct script_app_limits *limits = &app->limits;
     struct script_app_room *budget = &app->run.budget;
     budget->instructions =
-        greater(limits->instructions, is_builtin ? limits->redis.instructions : 0);
+        u64_max(limits->instructions, is_builtin ? limits->redis.instructions : 0);
     budget->memory_bytes =
-        greater(limits->memory_bytes, is_builtin ? limits->redis.memory_bytes : 0) +
+        u64_max(limits->memory_bytes, is_builtin ? limits->redis.memory_bytes : 0) +
         (app->refs.redis != 0 ? app->loaded_bytes : 0);
-    budget->cpu_ns = INSTRUCTION_NS * greater(budget->instructions, TIMED_MIN);
+    budget->cpu_ns = INSTRUCTION_NS * u64_max(budget->instructions, TIMED_MIN);
     s->assured = room != NULL ? s->memory + room->assured_bytes : 0;
     room = room != NULL ? room : budget;
-    s->budget = lesser(budget->instructions, room->instructions);
-    s->memory_max = lesser(budget->memory_bytes, app->loaded_bytes + room->memory_bytes);
+    s->budget = u64_min(budget->instructions, room->instructions);
+    s->memory_max = u64_min(budget->memory_bytes, app->loaded_bytes + room->memory_bytes);
     s->memory_elsewhere = budget->memory_bytes;
-    s->clock.cpu_max_ns = lesser(budget->cpu_ns, room->cpu_ns);
+    s->clock.cpu_max_ns = u64_min(budget->cpu_ns, room->cpu_ns);
     s->clock.env = limits->env;
 }
 
@@ -570,7 +561,7 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
         buf_free(&app->text);
     /* garbage counts for the limit, so the next call must not find much */
     uint64_t room = app->limits.memory_bytes - (call->is_redis ? 0 : app->loaded_bytes);
-    if (s->memory > app->loaded_bytes + lesser(room / 8, GARBAGE_BYTES_MAX) || s->heavy ||
+    if (s->memory > app->loaded_bytes + u64_min(room / 8, GARBAGE_BYTES_MAX) || s->heavy ||
         s->breach == ERR_NOMEM) {
         lua_pushvalue(s->L, COLLECT);
         (void)lua_pcall(s->L, 0, 0, 0);

@@ -3,6 +3,7 @@
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/must.h"
+#include "base/u64.h"
 #include "engine/engine_front.h"
 #include "store/store_int.h"
 
@@ -12,16 +13,6 @@ enum {
     SYNC_BLOCKS = 8,     /* in memory, from which on a sync is due */
     NOTES_BYTES_MAX = 128 << 10,
 };
-
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
-static uint64_t lesser(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 /* ---- Blocks and limits. These functions need the lock. ---- */
 
@@ -61,8 +52,8 @@ void changes_drop_oldest(struct changes *c)
     struct changes_block *b = c->blocks++;
     c->block_count--;
     c->block_cap--;
-    c->floor = greater(c->floor, b->newest);
-    c->written = greater(c->written, b->end);
+    c->floor = u64_max(c->floor, b->newest);
+    c->written = u64_max(c->written, b->end);
     if (b->newest > c->policy.saved)
         c->dropped_bytes += b->end - b->offset;
     buf_free(&b->records);
@@ -82,19 +73,19 @@ static uint64_t memory_limit(const struct storage *store)
     uint64_t lent = store->config.engine_config.block_cache_bytes / ENGINE_LENDS;
     if (store->min_version < DURABLE_VERSION)
         return p->buffer_bytes;
-    return lesser(p->bytes_max, lent != 0 ? lesser(lent, p->buffer_bytes) : p->buffer_bytes);
+    return u64_min(p->bytes_max, lent != 0 ? u64_min(lent, p->buffer_bytes) : p->buffer_bytes);
 }
 
 uint64_t changes_disk_limit(const struct storage *store)
 {
     const struct storage_changes_policy *p = &store->changes.policy;
     bool has_room = changes_want_directory(store) && p->room_bytes >= memory_limit(store);
-    return has_room ? lesser(p->bytes_max, p->room_bytes) : 0;
+    return has_room ? u64_min(p->bytes_max, p->room_bytes) : 0;
 }
 
 uint64_t changes_block_bytes(const struct storage *store)
 {
-    return lesser(memory_limit(store) / BLOCKS, CHANGES_BLOCK_BYTES_MAX);
+    return u64_min(memory_limit(store) / BLOCKS, CHANGES_BLOCK_BYTES_MAX);
 }
 
 static bool is_durable(const struct storage *store)
@@ -206,7 +197,7 @@ bool storage_changes_next_note(struct bytes *notes, struct storage_changes_note 
 
 static bool concerns(const struct storage_changes_note *note, uint64_t from)
 {
-    return greater(note->since, note->until) > from;
+    return u64_max(note->since, note->until) > from;
 }
 
 static bool replaces(const struct storage_changes_note *new, const struct storage_changes_note *old)
@@ -225,7 +216,7 @@ void storage_changes_add_note(struct storage *store, const struct storage_change
         struct buf all = buf_take(&c->notes);
         for (struct bytes rest = buf_bytes(&all); storage_changes_next_note(&rest, &old);)
             if (rest.len > NOTES_BYTES_MAX && old.until == 0)
-                c->floor = greater(c->floor, old.since);
+                c->floor = u64_max(c->floor, old.since);
             else if (rest.len <= NOTES_BYTES_MAX && concerns(&old, c->floor) &&
                      !replaces(note, &old))
                 put_note(&c->notes, &old);
@@ -243,7 +234,7 @@ uint64_t storage_changes_notes(struct storage *store, uint64_t from, struct buf 
     env_lock_enter(c->lock);
     uint64_t floor = c->floor;
     for (struct bytes rest = buf_bytes(&c->notes); storage_changes_next_note(&rest, &note);)
-        if (concerns(&note, greater(from, floor)))
+        if (concerns(&note, u64_max(from, floor)))
             put_note(ret, &note);
     env_lock_leave(c->lock);
     return floor;
@@ -273,8 +264,8 @@ static void append(struct changes *c, struct bytes change, uint64_t stamp, uint6
     put_bytes(&at, change);
     b->records.len += len;
     b->end = c->end += len;
-    b->newest = c->newest = greater(c->newest, stamp);
-    b->oldest = lesser(b->oldest, stamp);
+    b->newest = c->newest = u64_max(c->newest, stamp);
+    b->oldest = u64_min(b->oldest, stamp);
 }
 
 struct buf *changes_begin_batch(struct storage *store)
@@ -322,12 +313,12 @@ void changes_end_batch(struct storage *store, struct engine_batch *batch, uint64
     for (struct bytes rest = buf_bytes(&c->batch), from = rest;
          is_noted && backup_change_take(&rest, &change); from = rest)
         append(c, bytes_from(from.data, from.len - rest.len), change.stamp, block_bytes);
-    c->newest = greater(c->newest, newest);
+    c->newest = u64_max(c->newest, newest);
     if (!is_noted)
         c->floor = c->newest;
     trim(store);
     put_rows(store, batch);
-    if (c->end - greater(c->sealed, c->written) > SYNC_BLOCKS * block_bytes &&
+    if (c->end - u64_max(c->sealed, c->written) > SYNC_BLOCKS * block_bytes &&
         changes_disk_limit(store) != 0)
         c->needs_sync = true;
     env_lock_leave(c->lock);
@@ -344,7 +335,7 @@ static uint64_t newest_applied(struct storage *store)
     for (size_t at = 0; at < ids.len; at += sizeof id) {
         memcpy(&id, ids.data + at, sizeof id);
         progress_applied(store->progress, id, &state);
-        newest = greater(newest, state.hlc);
+        newest = u64_max(newest, state.hlc);
     }
     buf_free(&ids);
     return newest;
@@ -386,7 +377,7 @@ err_t changes_open(struct storage *store, struct err *e)
     if (rc != ERR_OK)
         return rc;
     if (changes_start(c) > start)
-        c->floor = greater(c->floor, c->block_count > 0 ? c->blocks[0].before : c->newest);
+        c->floor = u64_max(c->floor, c->block_count > 0 ? c->blocks[0].before : c->newest);
     c->policy =
         (struct storage_changes_policy){ c->has_directory, .buffer_bytes = UINT64_MAX,
                                          .bytes_max = UINT64_MAX, .room_bytes = UINT64_MAX };
