@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/late_slots.h"
@@ -27,15 +28,8 @@ static struct bytes key_of(const struct fan_out *s, uint32_t slot, uint8_t room[
 static uint32_t first_slot_from(const struct fan_out *s, struct bytes key)
 {
     uint8_t room[KEY_ROOM];
-    uint32_t low = 0, high = slots_count(s->slots);
-    while (low < high) {
-        uint32_t middle = (low + high) / 2;
-        if (bytes_compare(key_of(s, middle, room), key) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return (uint32_t)array_search(i, slots_count(s->slots),
+                                  bytes_compare(key_of(s, (uint32_t)i, room), key) < 0);
 }
 
 /* Returns the first slot whose item does not lie completely before `key`, the end key of a region. */

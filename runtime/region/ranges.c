@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/must.h"
 
 /* Returns true if all keys of the range are below `key`. The range's end key is not a part of it. */
@@ -20,15 +21,7 @@ bool region_ranges_overlap(const struct storage_range *a, const struct storage_r
 
 size_t region_ranges_first(const struct region_ranges *t, struct bytes start)
 {
-    size_t lo = 0, hi = t->count;
-    while (lo < hi) {
-        size_t mid = lo + (hi - lo) / 2;
-        if (ends_before(&t->items[mid]->keys, start))
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return lo;
+    return array_search(i, t->count, ends_before(&t->items[i]->keys, start));
 }
 
 void region_ranges_free(struct region_ranges *t)
@@ -77,16 +70,11 @@ void region_ranges_resize(struct region_ranges *t, struct region_range *range,
 
 struct region_range *region_ranges_at(const struct region_ranges *t, uint32_t ns, struct bytes key)
 {
-    size_t lo = 0, hi = t->count; /* searches for the first range that ends after the key */
-    while (lo < hi) {
-        size_t mid = lo + (hi - lo) / 2;
-        const struct storage_range *keys = &t->items[mid]->keys;
-        if (!keys->end_unbounded && storage_key_compare(ns, key, keys->end) >= 0)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return lo < t->count && storage_range_has(&t->items[lo]->keys, ns, key) ? t->items[lo] : NULL;
+    /* searches for the first range that ends after the key */
+    size_t at = array_search(i, t->count,
+                             !t->items[i]->keys.end_unbounded &&
+                                 storage_key_compare(ns, key, t->items[i]->keys.end) >= 0);
+    return at < t->count && storage_range_has(&t->items[at]->keys, ns, key) ? t->items[at] : NULL;
 }
 
 struct region_range *region_ranges_left(const struct region_ranges *t,

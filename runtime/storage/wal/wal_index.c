@@ -100,29 +100,13 @@ static struct wal_index_region *region_for_record(struct wal_index *wal_index, u
 /* Returns how many of the region's APPEND records (`places`) begin with an entry below `index`. */
 static uint32_t places_below(const struct wal_index_region *region, raft_index index)
 {
-    uint32_t lo = 0, hi = region->place_count;
-    while (lo < hi) {
-        uint32_t mid = lo + (hi - lo) / 2;
-        if (region->places[mid].first < index)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return lo;
+    return (uint32_t)array_search(i, region->place_count, region->places[i].first < index);
 }
 
 /* Returns how many runs (entries with the same term and kind) end before `index`. */
 static uint32_t runs_below(const struct wal_index_region *region, raft_index index)
 {
-    uint32_t lo = 0, hi = region->run_count;
-    while (lo < hi) {
-        uint32_t mid = lo + (hi - lo) / 2;
-        if (region->runs[mid].last < index)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return lo;
+    return (uint32_t)array_search(i, region->run_count, region->runs[i].last < index);
 }
 
 raft_term wal_index_term(const struct wal_index_region *region, raft_index index)
@@ -404,15 +388,8 @@ static raft_index last_entry_in(const struct wal_index_region *region, uint64_t 
     if (region->place_count == 0 || region->places[0].segment != segment)
         return 0;
     /* searches for the first place in a later segment */
-    uint32_t lo = 1, hi = region->place_count;
-    while (lo < hi) {
-        uint32_t mid = lo + (hi - lo) / 2;
-        if (region->places[mid].segment == segment)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return lo < region->place_count ? region->places[lo].first - 1 : region->last;
+    size_t at = array_search(i, region->place_count, region->places[i].segment == segment);
+    return at < region->place_count ? region->places[at].first - 1 : region->last;
 }
 
 struct wal_index_region *wal_index_next_holder(const struct wal_index *wal_index, size_t *next,
