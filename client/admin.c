@@ -281,10 +281,7 @@ static bool is_read_only_command(const char *verb)
         "audit.verify",   "recover.inspect",  "token.list",   "store.known",
         "policy.history", "policy.revision",
     };
-    for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
-        if (strcmp(verbs[i], verb) == 0)
-            return true;
-    return false;
+    return bytes_is_one_of(BYTES(verb), verbs, sizeof verbs / sizeof *verbs);
 }
 
 int flotilla_admin(struct flotilla *f, const char *verb, const char *arguments, char **result,

@@ -4,15 +4,9 @@
 
 #include "base/units.h"
 
-static bool ends_with(struct bytes name, const char *end)
-{
-    size_t len = strlen(end);
-    return name.len >= len && memcmp(name.data + name.len - len, end, len) == 0;
-}
-
 static bool is_size(struct bytes name)
 {
-    return ends_with(name, "_bytes") || ends_with(name, "_bytes_per_s");
+    return bytes_ends_with(name, BYTES("_bytes")) || bytes_ends_with(name, BYTES("_bytes_per_s"));
 }
 
 bool amount_parse(struct bytes name, struct bytes text, double *ret)
@@ -25,7 +19,7 @@ bool amount_parse(struct bytes name, struct bytes text, double *ret)
     memcpy(copy, text.data, text.len);
     if (is_size(name) && units_parse_bytes(copy, &count, &e) == ERR_OK)
         *ret = (double)count;
-    else if (ends_with(name, "_ms") && units_parse_ns(copy, &count, &e) == ERR_OK)
+    else if (bytes_ends_with(name, BYTES("_ms")) && units_parse_ns(copy, &count, &e) == ERR_OK)
         *ret = (double)count / 1e6;
     else
         return false;
@@ -36,5 +30,6 @@ const char *amount_advice(struct bytes name)
 {
     if (is_size(name))
         return "; a size is a whole number and B, KiB, MiB, GiB or TiB";
-    return ends_with(name, "_ms") ? "; a time is a whole number and ms, s, m, h or d" : "";
+    return bytes_ends_with(name, BYTES("_ms")) ? "; a time is a whole number and ms, s, m, h or d"
+                                               : "";
 }

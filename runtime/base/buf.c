@@ -23,6 +23,29 @@ bool bytes_starts_with(struct bytes whole, struct bytes prefix)
     return whole.len >= prefix.len && bytes_equal(bytes_from(whole.data, prefix.len), prefix);
 }
 
+bool bytes_ends_with(struct bytes whole, struct bytes suffix)
+{
+    return suffix.len == 0 ||
+           (whole.len >= suffix.len &&
+            memcmp(whole.data + whole.len - suffix.len, suffix.data, suffix.len) == 0);
+}
+
+size_t bytes_shared_prefix_len(struct bytes a, struct bytes b)
+{
+    size_t n = 0;
+    while (n < a.len && n < b.len && a.data[n] == b.data[n])
+        n++;
+    return n;
+}
+
+bool bytes_is_one_of(struct bytes b, const char *const *texts, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (bytes_equal(b, BYTES(texts[i])))
+            return true;
+    return false;
+}
+
 /* Writes the key in quotes, and returns the length of the text. Writes only the first SHOWN bytes of a longer key, and
  * "..." after them. Quotes, backslashes and all bytes that are not printable ASCII are written as \xNN. */
 static size_t write_quoted_key(struct bytes key, char *out, size_t len)

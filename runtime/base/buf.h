@@ -38,6 +38,11 @@ static inline struct bytes bytes_from(const void *data, size_t len)
 int bytes_compare(struct bytes a, struct bytes b);
 bool bytes_equal(struct bytes a, struct bytes b);
 bool bytes_starts_with(struct bytes whole, struct bytes prefix);
+bool bytes_ends_with(struct bytes whole, struct bytes suffix);
+/* Returns the length of the prefix that two keys share. All keys between them have it too. */
+size_t bytes_shared_prefix_len(struct bytes a, struct bytes b);
+/* Returns true if `b` is equal to one of the `count` texts. */
+bool bytes_is_one_of(struct bytes b, const char *const *texts, size_t count);
 /* Writes a range of keys as readable text: ["a\x00", "m"), or ["m", end of keys) if `end` is NULL.
  * Long keys are shortened. Returns `out`. */
 enum { BYTES_RANGE_MAX = 256 };

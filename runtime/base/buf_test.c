@@ -24,6 +24,16 @@ TEST(bytes_order_is_memcmp_then_length)
           !bytes_starts_with(BYTES("a"), BYTES("ab")));
 }
 
+TEST(bytes_are_compared_by_suffix_prefix_and_list)
+{
+    const char *const texts[] = { "a", "abc" };
+    CHECK(bytes_ends_with(BYTES("abc"), BYTES("bc")) && bytes_ends_with(BYTES("c"), BYTES("c")));
+    CHECK(!bytes_ends_with(BYTES("abc"), BYTES("ab")) && !bytes_ends_with(BYTES("c"), BYTES("bc")));
+    CHECK_EQ(bytes_shared_prefix_len(BYTES("abc"), BYTES("abd")), 2);
+    CHECK_EQ(bytes_shared_prefix_len(BYTES("abc"), BYTES("a")), 1);
+    CHECK(bytes_is_one_of(BYTES("abc"), texts, 2) && !bytes_is_one_of(BYTES("ab"), texts, 2));
+}
+
 TEST(bytes_range_text_is_readable_and_bounded)
 {
     char out[BYTES_RANGE_MAX];

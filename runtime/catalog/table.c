@@ -65,21 +65,13 @@ static void fill_page(struct catalog_page *p, const struct route *routes, uint8_
     }
 }
 
-/* Returns the length of the prefix that two keys share. All keys between them have it too. */
-static size_t shared_prefix_len(struct bytes a, struct bytes b)
-{
-    size_t n = 0;
-    while (n < a.len && n < b.len && a.data[n] == b.data[n])
-        n++;
-    return n;
-}
-
 static struct catalog_page *page_new(const struct route *routes, size_t count)
 {
     size_t per_route = sizeof(struct catalog_entry) + sizeof(uint64_t);
     size_t bytes = sizeof(struct catalog_page) + count * per_route + key_bytes(routes, count);
     /* the first start key is left out, because it is often empty */
-    size_t shared = count < 3 ? 0 : shared_prefix_len(routes[1].start, routes[count - 1].start);
+    size_t shared =
+        count < 3 ? 0 : bytes_shared_prefix_len(routes[1].start, routes[count - 1].start);
     struct catalog_page *p = must_malloc(bytes);
     *p = (struct catalog_page){
         .count = count, .bytes = bytes, .shared = shared, .heads = (uint64_t *)(p->entries + count)
@@ -126,7 +118,7 @@ void catalog_table_finish(struct catalog_table *t)
 {
     if (t->page_count < 2)
         return;
-    t->shared = shared_prefix_len(t->slots[1].start, t->slots[t->page_count - 1].start);
+    t->shared = bytes_shared_prefix_len(t->slots[1].start, t->slots[t->page_count - 1].start);
     t->heads = must_malloc(t->page_count * sizeof *t->heads);
     for (size_t i = 0; i < t->page_count; i++)
         t->heads[i] = head_of(t->slots[i].start, t->shared);

@@ -113,10 +113,7 @@ static bool needs_no_node(const char *name)
                                          "region.release",   "region.transfer", "policy.rules",
                                          "policy.decisions", "plan.last",       "region.why",
                                          "policy.paused" };
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (strcmp(names[i], name) == 0)
-            return true;
-    return false;
+    return bytes_is_one_of(BYTES(name), names, sizeof names / sizeof *names);
 }
 
 static void mark_ended(struct node_cluster_request *request)

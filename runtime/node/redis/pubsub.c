@@ -75,10 +75,7 @@ static bool is_of_sentinel(struct bytes channel)
 {
     static const char *const names[] = { "+switch-master", "+sdown", "+sentinel",
                                          "+replica-reconf-done", "+slave-reconf-done" };
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (bytes_equal(channel, BYTES(names[i])))
-            return true;
-    return false;
+    return bytes_is_one_of(channel, names, sizeof names / sizeof *names);
 }
 
 static err_t check_name(struct redis_conn *c, enum redis_topic_kind kind, struct bytes name,

@@ -83,9 +83,7 @@ static struct bytes key_between(struct bytes low, struct bytes high, double frac
     enum { NAMESPACE = 4, DIGITS = 6 }; /* bytes; a double holds so many exactly */
     if (fraction == 0 || bytes_equal(low, high))
         return low;
-    size_t same = 0;
-    while (same < low.len && same < high.len && low.data[same] == high.data[same])
-        same++;
+    size_t same = bytes_shared_prefix_len(low, high);
     if (same < NAMESPACE && low.len < NAMESPACE && high.len > NAMESPACE)
         return key_between(bytes_from(high.data, NAMESPACE), high, fraction, arena);
     if (low.len < NAMESPACE)

@@ -356,16 +356,11 @@ void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument
     script_limit_charge(L, 0);
 }
 
-static bool ends_with(struct bytes text, const char *end)
-{
-    size_t len = strlen(end);
-    return text.len >= len && memcmp(text.data + text.len - len, end, len) == 0;
-}
-
 static bool has_place(struct bytes text)
 {
     const uint8_t *colon = text.len > 0 ? memchr(text.data, ':', text.len) : NULL;
-    return colon != NULL && ends_with(bytes_from(text.data, (size_t)(colon - text.data)), SUFFIX) &&
+    return colon != NULL &&
+           bytes_ends_with(bytes_from(text.data, (size_t)(colon - text.data)), BYTES(SUFFIX)) &&
            !bytes_starts_with(text, BYTES(SCRIPT_APP_LIBRARY));
 }
 
@@ -433,7 +428,8 @@ static err_t explain(struct script_app *app, int status)
         advice = app->run.is_builtin      ? ": do less at once, or give the nodes more memory_bytes"
                  : s->breach == ERR_NOMEM ? " (procedures.memory_bytes): hold less data at once"
                                           : " (procedures.instructions): do less in one call";
-    } else if (ends_with(text, "stack overflow") || ends_with(text, "calls are nested too deep")) {
+    } else if (bytes_ends_with(text, BYTES("stack overflow")) ||
+               bytes_ends_with(text, BYTES("calls are nested too deep"))) {
         rc = ERR_CALL_OVER_BUDGET;
         advice = ": does a function call itself without end?";
     }

@@ -137,10 +137,7 @@ static bool replaces_policy(struct bytes verb)
                                          "backup.record_standby",
                                          "backup.change_standby",
                                          "backup.set_standby" };
-    for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++)
-        if (bytes_equal(verb, BYTES(verbs[i])))
-            return true;
-    return false;
+    return bytes_is_one_of(verb, verbs, sizeof verbs / sizeof *verbs);
 }
 
 struct script_verb *script_verb_start(

@@ -218,11 +218,8 @@ static void check_option_names(lua_State *L)
 {
     for (lua_pushnil(L); lua_next(L, 2) != 0; lua_pop(L, 1)) {
         const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "?";
-        size_t i = 0;
-        while (i < sizeof option_names / sizeof option_names[0] &&
-               strcmp(option_names[i], key) != 0)
-            i++;
-        if (i == sizeof option_names / sizeof option_names[0])
+        if (!bytes_is_one_of(BYTES(key), option_names,
+                             sizeof option_names / sizeof option_names[0]))
             luaL_error(
                 L,
                 "regions{}: there is no filter \"%s\"; there are store, on, hot, larger, "

@@ -77,10 +77,7 @@ static void check_fields(lua_State *L, int index, size_t number)
 {
     for (lua_pushnil(L); lua_next(L, index) != 0; lua_pop(L, 1)) {
         const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "?";
-        size_t i = 0;
-        while (i < sizeof fields / sizeof fields[0] && strcmp(fields[i], name) != 0)
-            i++;
-        if (i == sizeof fields / sizeof fields[0])
+        if (!bytes_is_one_of(BYTES(name), fields, sizeof fields / sizeof fields[0]))
             raise_plan_error(L, "gave proposal %d: unknown field \"%s\"", (int)number, name);
     }
 }

@@ -139,10 +139,7 @@ static bool has_file(const struct script_sources *s, const char *name)
 
 static bool is_base(const char *name)
 {
-    for (size_t i = 0; i < sizeof bases / sizeof *bases; i++)
-        if (strcmp(name, bases[i]) == 0)
-            return true;
-    return false;
+    return bytes_is_one_of(BYTES(name), bases, sizeof bases / sizeof *bases);
 }
 
 /* Adds a shipped file; under another name, or not at all, if there is an own one. */

@@ -33,13 +33,8 @@ static const char *const own_globals[] = { "_G",        "_VERSION", "bit",    "e
 
 bool script_sandbox_has_global(struct bytes name)
 {
-    for (size_t i = 0; i < COUNT(base_names); i++)
-        if (bytes_equal(name, BYTES(base_names[i])))
-            return true;
-    for (size_t i = 0; i < COUNT(own_globals); i++)
-        if (bytes_equal(name, BYTES(own_globals[i])))
-            return true;
-    return false;
+    return bytes_is_one_of(name, base_names, COUNT(base_names)) ||
+           bytes_is_one_of(name, own_globals, COUNT(own_globals));
 }
 
 /* ---- Functions that replace those of the Lua library --------------------------------------- */

@@ -102,10 +102,7 @@ static bool is_empty(const struct stretch *x)
 
 static uint32_t common_prefix(const struct stretch *x)
 {
-    uint32_t n = 0;
-    while (n < x->start.len && n < x->end.len && x->start.data[n] == x->end.data[n])
-        n++;
-    return n;
+    return (uint32_t)bytes_shared_prefix_len(x->start, x->end);
 }
 
 /* Removes [start, end) from all stretches, and returns its position. Writes of one key after the other would fill the
