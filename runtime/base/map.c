@@ -137,6 +137,13 @@ void map_free(struct map *m)
     map_init(m, m->seed);
 }
 
+void map_free_with_values(struct map *m)
+{
+    map_for_each(entry, m)
+        free(entry->value);
+    map_free(m);
+}
+
 void map_clear(struct map *m)
 {
     if (m->count > 0)

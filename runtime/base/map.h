@@ -29,6 +29,8 @@ struct map {
 void map_init(struct map *m, uint64_t seed);
 /* Frees the table, but not the values. The map is then empty and can be used again. */
 void map_free(struct map *m);
+/* The same, but also passes each value to free(). */
+void map_free_with_values(struct map *m);
 
 /* Removes all entries and keeps the table. */
 void map_clear(struct map *m);

@@ -23,9 +23,7 @@ struct quota *quota_of(struct quotas *all, uint32_t ns)
 
 void quota_free_all(struct quotas *all)
 {
-    map_for_each(entry, &all->by_ns)
-        free(entry->value);
-    map_free(&all->by_ns);
+    map_free_with_values(&all->by_ns);
 }
 
 /* ---- Credit ---- */

@@ -33,7 +33,5 @@ void tally_tick(struct tally *t)
 
 void tally_free(struct tally *t)
 {
-    map_for_each(entry, &t->rows)
-        free(entry->value);
-    map_free(&t->rows);
+    map_free_with_values(&t->rows);
 }

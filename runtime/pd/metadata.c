@@ -30,11 +30,8 @@ err_t pd_metadata_open(struct pd_metadata *m, struct env *env, struct err *e)
 
 void pd_metadata_close(struct pd_metadata *m)
 {
-    for (size_t i = 0; i < PD_SHARDS; i++) {
-        map_for_each(entry, &m->locations[i])
-            free(entry->value);
-        map_free(&m->locations[i]);
-    }
+    for (size_t i = 0; i < PD_SHARDS; i++)
+        map_free_with_values(&m->locations[i]);
     catalog_reader_close(m->reader);
     catalog_engine_free(m->catalog);
     catalog_parts_free(&m->parts);

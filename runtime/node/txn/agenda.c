@@ -17,9 +17,7 @@ void agenda_init(struct agenda *a, uint64_t seed, size_t bytes_max, uint32_t soo
 
 void agenda_free(struct agenda *a)
 {
-    map_for_each(lease, &a->leases)
-        free(lease->value);
-    map_free(&a->leases);
+    map_free_with_values(&a->leases);
     pool_free(&a->lease_counts);
 }
 

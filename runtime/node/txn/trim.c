@@ -109,8 +109,6 @@ void txn_trim_stop(struct txn_trim *t)
 
 void txn_trim_free(struct txn_trim *t)
 {
-    map_for_each(entry, &t->passes)
-        free(entry->value);
-    map_free(&t->passes);
+    map_free_with_values(&t->passes);
     buf_free(&t->from);
 }

@@ -223,9 +223,7 @@ void node_txn_free(struct node_txn *t)
         return;
     assert(list_empty(&t->pauses) && list_empty(&t->fan_outs));
     txn_queues_free(t);
-    map_for_each(entry, &t->onsets)
-        free(entry->value);
-    map_free(&t->onsets);
+    map_free_with_values(&t->onsets);
     pool_free(&t->admitted);
     free(t);
 }

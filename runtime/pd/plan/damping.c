@@ -52,9 +52,7 @@ void pd_damping_init(struct pd_damping *t, uint64_t seed)
 
 void pd_damping_free(struct pd_damping *t)
 {
-    map_for_each(entry, &t->regions)
-        free(entry->value);
-    map_free(&t->regions);
+    map_free_with_values(&t->regions);
 }
 
 /* Returns the store that the proposal takes the leader or a replica from. 0: it does neither, or it is a step of a

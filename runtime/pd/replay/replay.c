@@ -312,9 +312,7 @@ void pd_replay_free(struct pd_replay *r)
     env_timer_stop(r->pd->env, &r->operator_timer);
     env_timer_stop(r->pd->env, &r->copy_timer);
     pd_close(r->pd);
-    map_for_each(entry, &r->stores)
-        free(entry->value);
-    map_free(&r->stores);
+    map_free_with_values(&r->stores);
     mvcc_mem_free(r->memory);
     value_put_nil(&r->changes);
     free(r->namespaces);

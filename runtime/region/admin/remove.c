@@ -309,7 +309,5 @@ void region_remove_close(struct region_store *rs)
 {
     while (!list_empty(&rs->removals))
         removal_free(container_of(rs->removals.next, struct region_removal, node));
-    map_for_each(entry, &rs->tombstones)
-        free(entry->value);
-    map_free(&rs->tombstones);
+    map_free_with_values(&rs->tombstones);
 }

@@ -187,9 +187,7 @@ void region_safe_tick(struct region_store *rs)
 
 static void forget_voters(struct region_safe_link *link)
 {
-    map_for_each(entry, &link->voters)
-        free(entry->value);
-    map_free(&link->voters);
+    map_free_with_values(&link->voters);
 }
 
 static void set_voter(struct region_safe_link *link, uint64_t region,

@@ -210,9 +210,7 @@ err_t storage_each_saved_replica(struct env *env, const struct storage_config *c
         const raft_index *base = map_get_u64(&bases, region);
         rc = each(user, meta, base != NULL ? *base : 0);
     }
-    map_for_each(entry, &bases)
-        free(entry->value);
-    map_free(&bases);
+    map_free_with_values(&bases);
     wal_close(closed.wal);
     env_file_close(closed.lock_file);
     buf_free(&saved.file);
