@@ -18,28 +18,14 @@ bool client_message_valid(struct bytes message)
     return message.len == 0;
 }
 
-static bool find_field(struct bytes message, uint32_t number, struct pb_field *ret)
-{
-    bool found = false;
-    struct pb_field f;
-    while (pb_next(&message, &f))
-        if (f.number == number) {
-            *ret = f; /* if a field appears twice, the last one counts */
-            found = true;
-        }
-    return found;
-}
-
 uint64_t client_message_u64(struct bytes message, uint32_t number)
 {
-    struct pb_field f;
-    return find_field(message, number, &f) ? f.value : 0;
+    return pb_last(message, number).value;
 }
 
 struct bytes client_message_bytes(struct bytes message, uint32_t number)
 {
-    struct pb_field f;
-    return find_field(message, number, &f) ? f.bytes : (struct bytes){ 0 };
+    return pb_last(message, number).bytes;
 }
 
 /* ---- Requests ---- */

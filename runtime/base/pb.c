@@ -74,6 +74,15 @@ bool pb_next(struct bytes *in, struct pb_field *ret)
     return true;
 }
 
+struct pb_field pb_last(struct bytes message, uint32_t number)
+{
+    struct pb_field f, found = { 0 };
+    while (pb_next(&message, &f))
+        if (f.number == number)
+            found = f;
+    return found;
+}
+
 /* ---- Writing at a cursor ---- */
 
 static void put_tag(uint8_t **at, uint32_t number, enum pb_type type)

@@ -34,6 +34,8 @@ struct pb_field {
  * in.len == 0 means that the whole message was valid. Unknown fields are returned like known
  * ones. */
 MUST_USE bool pb_next(struct bytes *in, struct pb_field *ret);
+/* Returns the last field with this number, which is the one that counts; {0}: there is none. */
+struct pb_field pb_last(struct bytes message, uint32_t number);
 
 /* ---- Sizes ---- */
 

@@ -33,12 +33,7 @@ bool pd_codec_select(struct bytes in, bool (*keep)(uint32_t number), struct buf 
 
 struct bytes pd_codec_borrow(struct bytes in, uint32_t number)
 {
-    struct bytes last = { 0 };
-    struct pb_field f;
-    while (pb_next(&in, &f))
-        if (f.number == number)
-            last = f.bytes;
-    return last;
+    return pb_last(in, number).bytes;
 }
 
 bool pd_codec_text(ProtobufCBinaryData in, char *ret, size_t size)

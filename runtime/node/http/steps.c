@@ -23,16 +23,6 @@ enum {
 /* The fields of a record or pointer. They are stored: never reuse a number. */
 enum { FINGERPRINT = 1, CLIENT, SEQ, IS_SHARED, EXTRA, RESULTS, DELETED, RESPONSE, POINTS_TO };
 
-/* Returns the last field with this number; {0}: there is none. */
-static struct pb_field field_of(struct bytes message, uint32_t number)
-{
-    struct pb_field f, found = { 0 };
-    while (pb_next(&message, &f))
-        if (f.number == number)
-            found = f;
-    return found;
-}
-
 static void set_buf(struct buf *to, struct bytes bytes)
 {
     buf_clear(to);
@@ -98,7 +88,7 @@ static enum http_step end_in_doubt(struct http_steps *s, err_t rc, struct bytes 
 
 static bool has_home(const struct http_steps *s)
 {
-    return s->extra.len > 0 || field_of(s->request, PB_CALL_REQUEST_KEY).bytes.len > 0;
+    return s->extra.len > 0 || pb_last(s->request, PB_CALL_REQUEST_KEY).bytes.len > 0;
 }
 
 static void begin_once(struct http_steps *s)
@@ -143,7 +133,7 @@ static void begin_attempt(struct http_steps *s, const struct http_moment *now)
     struct pb_field f;
     for (struct bytes in = s->request; pb_next(&in, &f);)
         if (f.number == PB_TXN_REQUEST_WRITES)
-            must(map_put(&s->read.written, field_of(f.bytes, PB_TXN_WRITE_KEY).bytes, s, NULL));
+            must(map_put(&s->read.written, pb_last(f.bytes, PB_TXN_WRITE_KEY).bytes, s, NULL));
 }
 
 static void use_pointer_as_record(struct http_steps *s)
@@ -410,24 +400,24 @@ static enum http_step take_record(struct http_steps *s, const struct http_moment
                                   struct bytes row)
 {
     const struct digest fingerprint = fingerprint_of(s);
-    struct bytes record = field_of(row, PB_TXN_ROW_VALUE).bytes;
-    s->record.version = field_of(row, PB_TXN_ROW_VERSION).value;
+    struct bytes record = pb_last(row, PB_TXN_ROW_VALUE).bytes;
+    s->record.version = pb_last(row, PB_TXN_ROW_VERSION).value;
     if (s->record.version == 0) {
         begin_attempt(s, now);
         return HTTP_STEP_NEXT;
     }
-    if (!bytes_equal(field_of(record, FINGERPRINT).bytes,
+    if (!bytes_equal(pb_last(record, FINGERPRINT).bytes,
                      bytes_from(fingerprint.bytes, DIGEST_SIZE)))
         return refuse_other_request(s);
-    set_buf(&s->extra, field_of(record, EXTRA).bytes);
-    set_buf(&s->response, field_of(record, RESPONSE).bytes);
-    set_buf(&s->data->results, field_of(record, RESULTS).bytes);
-    s->data->deleted = field_of(record, DELETED).value;
+    set_buf(&s->extra, pb_last(record, EXTRA).bytes);
+    set_buf(&s->response, pb_last(record, RESPONSE).bytes);
+    set_buf(&s->data->results, pb_last(record, RESULTS).bytes);
+    s->data->deleted = pb_last(record, DELETED).value;
     if (s->response.len > 0) {
         net_once_release(&s->hold, /* is_needed */ false);
         return HTTP_STEP_DONE;
     }
-    uint64_t before = field_of(record, SEQ).value - 1, client = field_of(record, CLIENT).value;
+    uint64_t before = pb_last(record, SEQ).value - 1, client = pb_last(record, CLIENT).value;
     if (client == 0 || before == UINT64_MAX) {
         set_error(s, ERR_CORRUPTION,
                   "the record of this Idempotency-Key is damaged: take a new key");
@@ -437,7 +427,7 @@ static enum http_step take_record(struct http_steps *s, const struct http_moment
     net_once_number(&s->once, client, &before, /* stamp */ 0);
     net_once_doubt(&s->once);
     s->record.is_shared = true;
-    s->state = field_of(record, IS_SHARED).value != 0 ? STEP_SEND : STEP_CLAIM;
+    s->state = pb_last(record, IS_SHARED).value != 0 ? STEP_SEND : STEP_CLAIM;
     return HTTP_STEP_NEXT;
 }
 
@@ -464,8 +454,8 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
     if (rc != ERR_OK)
         return refuse_unstored(s, response);
     if (s->state == STEP_LOOK)
-        return take_record(s, now, field_of(response, PB_TXN_READ_RESPONSE_ROWS).bytes);
-    s->record.version = field_of(response, PB_TXN_RESPONSE_VERSION).value;
+        return take_record(s, now, pb_last(response, PB_TXN_READ_RESPONSE_ROWS).bytes);
+    s->record.version = pb_last(response, PB_TXN_RESPONSE_VERSION).value;
     if (!s->record.is_shared)
         net_once_hold_newest(&s->hold);
     s->state = STEP_SEND;
@@ -491,8 +481,8 @@ static void put_pointer(const struct http_steps *s, struct buf *out)
 
 static void take_pointer(struct http_steps *s, struct bytes row)
 {
-    struct bytes to = field_of(field_of(row, PB_TXN_ROW_VALUE).bytes, POINTS_TO).bytes;
-    s->pointer.version = field_of(row, PB_TXN_ROW_VERSION).value;
+    struct bytes to = pb_last(pb_last(row, PB_TXN_ROW_VALUE).bytes, POINTS_TO).bytes;
+    s->pointer.version = pb_last(row, PB_TXN_ROW_VERSION).value;
     set_buf(&s->pointer.other, to);
     if (s->pointer.version == 0)
         s->state = STEP_POINT;
@@ -507,7 +497,7 @@ static enum http_step answer_for_pointer(struct http_steps *s, const struct http
                                          struct bytes response)
 {
     err_t rc = net_status_of(response).code;
-    struct bytes row = field_of(response, PB_TXN_READ_RESPONSE_ROWS).bytes;
+    struct bytes row = pb_last(response, PB_TXN_READ_RESPONSE_ROWS).bytes;
     bool may_retry = now->may_retry && (s->pointer.is_needed || now->elapsed_ms < HTTP_POINTER_MS);
     if (rc == ERR_OK && s->state == STEP_LOOK_AT_POINTER) {
         take_pointer(s, row);
@@ -548,7 +538,7 @@ static struct net_once_response read_response(const struct http_steps *s, err_t 
         return net_once_read_call(rc, response);
     return (struct net_once_response){
         .code = rc,
-        .stamp = field_of(response, is_cas ? PB_CAS_RESPONSE_HLC : PB_TXN_RESPONSE_HLC).value
+        .stamp = pb_last(response, is_cas ? PB_CAS_RESPONSE_HLC : PB_TXN_RESPONSE_HLC).value
     };
 }
 
@@ -559,7 +549,7 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
     err_t rc = net_status_of(response).code;
     set_buf(&s->response, response);
     if (d->op == DATA_WATCH && rc == ERR_OK && wait_left_ms(s, now) > 0 && is_quiet(response)) {
-        s->mark = field_of(response, PB_WATCH_RESPONSE_MARK).value;
+        s->mark = pb_last(response, PB_WATCH_RESPONSE_MARK).value;
         return HTTP_STEP_ROUND;
     }
     if (!http_data_writes(d->op))
@@ -569,7 +559,7 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
     if (rc == ERR_HLC_REFUSED && has_key(s))
         net_once_lower(&s->once, now->numbers);
     bool has_stale_reads = next == NET_ONCE_END && rc == ERR_CONFLICT && d->reads.len > 0 &&
-                           field_of(response, PB_TXN_RESPONSE_FAILED_CHECK).value >= d->check_count;
+                           pb_last(response, PB_TXN_RESPONSE_FAILED_CHECK).value >= d->check_count;
     bool waits = (next == NET_ONCE_WAITS || next == NET_ONCE_IN_LINE) && wait_left_ms(s, now) > 0;
     bool may_succeed = has_stale_reads || next == NET_ONCE_AGAIN || next == NET_ONCE_RENEW ||
                        next == NET_ONCE_IN_LINE;
