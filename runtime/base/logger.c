@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "base/utf8.h"
 
 enum {
@@ -222,22 +223,12 @@ static bool add_field(struct line *line, struct logger_field f)
  * reads time zones and may take a lock. */
 static void put_time(struct line *line, uint64_t wall_ns)
 {
-    uint64_t ms = wall_ns / 1000000, s = ms / 1000;
-    uint64_t day = s / 86400, of_day = s % 86400;
-    /* Howard Hinnant's algorithm civil_from_days(). Years begin on 1 March here, so that a leap day is the last day of
-     * a year. z: days since 0000-03-01; era: period of 400 years; doe, yoe: day and year in the era; doy: day in the
-     * year; mp: month, 0 for March */
-    uint64_t z = day + 719468, era = z / 146097, doe = z % 146097;
-    uint64_t yoe = (doe - doe / 1460 + doe / 36524 - doe / 146096) / 365;
-    uint64_t doy = doe - (365 * yoe + yoe / 4 - yoe / 100), mp = (5 * doy + 2) / 153;
-    unsigned month = (unsigned)(mp < 10 ? mp + 3 : mp - 9),
-             mday = (unsigned)(doy - (153 * mp + 2) / 5 + 1);
-    uint64_t year = era * 400 + yoe + (month <= 2);
+    uint64_t ms = wall_ns / 1000000;
+    char text[UNITS_TEXT_MAX];
+    units_print_time((int64_t)ms, text);
     put_key(line, "ts");
-    put_format(line, "%s%04llu-%02u-%02uT%02u:%02u:%02u.%03uZ%s", line->json ? "\"" : "",
-               (unsigned long long)year, month, mday, (unsigned)(of_day / 3600),
-               (unsigned)(of_day / 60 % 60), (unsigned)(of_day % 60), (unsigned)(ms % 1000),
-               line->json ? "\"" : "");
+    put_format(line, "%s%.*s.%03uZ%s", line->json ? "\"" : "", (int)strlen(text) - 1, text,
+               (unsigned)(ms % 1000), line->json ? "\"" : "");
 }
 
 /* ---- Rate limit for repeated lines ---- */
