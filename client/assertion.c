@@ -206,11 +206,6 @@ static void finish_search(struct client_op *op, const struct client_reply *reply
     client_wait_end(&s->wait, reply->code, reply->backoff_ms, reply->message);
 }
 
-static struct bytes from_public(struct flotilla_bytes in)
-{
-    return bytes_from(in.data, in.len);
-}
-
 int flotilla_assertion_query(struct flotilla *f, uint32_t ns,
                              const struct flotilla_assertion_filter *q,
                              struct flotilla_assertion_page *ret, struct flotilla_error *error)
@@ -237,12 +232,12 @@ int flotilla_assertion_query(struct flotilla *f, uint32_t ns,
     for (size_t i = 0; i < q->id_count; i++)
         pb_put_item(&at, PB_QUERY_ASSERTIONS_REQUEST_IDS,
                     bytes_from(q->ids[i], FLOTILLA_ASSERTION_ID));
-    pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_SUBJECT, from_public(q->subject));
-    pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_PREDICATE, from_public(q->predicate));
+    pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_SUBJECT, client_bytes(q->subject));
+    pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_PREDICATE, client_bytes(q->predicate));
     pb_put_u64(&at, PB_QUERY_ASSERTIONS_REQUEST_OLDEST_FIRST, q->oldest_first);
     pb_put_u64(&at, PB_QUERY_ASSERTIONS_REQUEST_LIMIT, q->limit);
     pb_put_u64(&at, PB_QUERY_ASSERTIONS_REQUEST_FROM, q->from);
-    pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_AFTER, from_public(q->after));
+    pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_AFTER, client_bytes(q->after));
     op->ns = ns;
     op->finish = finish_search;
     return client_op_run(f, op, &s.wait, error);

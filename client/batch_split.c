@@ -62,15 +62,10 @@ static bool next_command(struct bytes *in, struct command *ret)
     return true;
 }
 
-static struct bytes body_of(struct client_op *op)
-{
-    return bytes_from(client_op_body(op), op->size - NET_FRAME_HEADER);
-}
-
 /* Sets the fields of `op` that say where the key of the first command is. The batch is routed by this key. */
 static void set_routing_key(struct client_op *op)
 {
-    struct bytes in = body_of(op);
+    struct bytes in = client_op_body_bytes(op);
     struct command c;
     if (!next_command(&in, &c))
         return;
@@ -214,7 +209,7 @@ static struct client_op *make_part(struct client_op *from, const struct piece *p
 static struct piece *sort_by_region(struct flotilla *f, struct client_op *op)
 {
     struct piece *pieces = malloc(op->count * sizeof *pieces);
-    struct bytes in = body_of(op);
+    struct bytes in = client_op_body_bytes(op);
     struct command c;
     uint32_t n = 0;
     if (pieces == NULL)
@@ -301,7 +296,7 @@ enum where { ONE_REGION, SEVERAL_REGIONS, NOT_KNOWN };
  * region is not cached. */
 static enum where find_regions(struct flotilla *f, struct client_op *op, struct command *unknown)
 {
-    struct bytes in = body_of(op);
+    struct bytes in = client_op_body_bytes(op);
     const struct client_region *first = client_regions_find(f, op->ns, client_op_key(op)),
                                *last = first;
     struct command c;
@@ -397,7 +392,7 @@ static struct client_op *make_part_of_expired(struct client_op *op, struct bytes
 {
     struct command_result *all = malloc(op->count * sizeof *all);
     struct piece *pieces = malloc(n * sizeof *pieces);
-    struct bytes in = body_of(op);
+    struct bytes in = client_op_body_bytes(op);
     struct pb_field field;
     bool good = all != NULL && pieces != NULL;
     for (size_t i = 0, k = 0; good && pb_next(&response, &field);) {

@@ -176,6 +176,10 @@ static inline uint8_t *client_op_body(struct client_op *op)
 {
     return op->frame + CLIENT_CONTEXT_MAX + NET_FRAME_HEADER;
 }
+static inline struct bytes client_op_body_bytes(struct client_op *op)
+{
+    return bytes_from(client_op_body(op), op->size - NET_FRAME_HEADER);
+}
 static inline uint8_t *client_op_tail(struct client_op *op)
 {
     return op->frame + CLIENT_CONTEXT_MAX + op->size;

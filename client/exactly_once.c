@@ -57,11 +57,6 @@ static bool next_command(struct bytes *in, struct command *ret)
     return true;
 }
 
-static struct bytes body_of(struct client_op *op)
-{
-    return bytes_from(client_op_body(op), op->size - NET_FRAME_HEADER);
-}
-
 /* Returns the encoded size that a command has with a context. */
 static size_t command_size(const struct command *c)
 {
@@ -72,7 +67,7 @@ static size_t command_size(const struct command *c)
  * memory. */
 static struct client_op *add_contexts(struct client_op *op)
 {
-    struct bytes in = body_of(op);
+    struct bytes in = client_op_body_bytes(op);
     struct command c;
     size_t size = 0;
     while (next_command(&in, &c))
@@ -81,7 +76,7 @@ static struct client_op *add_contexts(struct client_op *op)
     if (copy == NULL)
         return NULL;
     uint8_t *at = client_op_body(copy);
-    for (in = body_of(op); next_command(&in, &c);) {
+    for (in = client_op_body_bytes(op); next_command(&in, &c);) {
         pb_put_head(&at, PB_BATCH_REQUEST_COMMANDS, command_size(&c));
         pb_put_head(&at, c.number, CONTEXT_SIZE + c.request.len);
         pb_put_head(&at, PB_KEY_REQUEST_CONTEXT, CONTEXT_BODY);
@@ -104,7 +99,7 @@ static struct client_op *add_contexts(struct client_op *op)
 /* Writes the client id and the sequence numbers into the contexts of the commands. */
 static void number_commands(struct client_op *op)
 {
-    struct bytes in = body_of(op);
+    struct bytes in = client_op_body_bytes(op);
     struct command c;
     for (uint64_t seq = op->once.seq; next_command(&in, &c); seq++) {
         /* The request begins with its context. The expression is c.request.data without the const. */

@@ -72,8 +72,7 @@ void client_call_free_guesses(struct flotilla *f)
 
 static struct bytes field_of(struct client_op *op, uint32_t number)
 {
-    return client_message_bytes(bytes_from(client_op_body(op), op->size - NET_FRAME_HEADER),
-                                number);
+    return client_message_bytes(client_op_body_bytes(op), number);
 }
 
 /* Returns a string or integer of the array as text; empty: it has none at `index`. */
