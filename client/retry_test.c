@@ -1,7 +1,7 @@
 /* Requests that are refused again and again: their pauses, and their results. */
 #include "base/duration.h"
 #include "client_int.h"
-#include "testing/fake_cluster.inc"
+#include "testing/fake_servers.inc"
 
 /* A test does not wait for a deadline: the last request might be on its way then, and end as UNDETERMINED. Instead, the
  * fifth refusal of a server asks for a pause that would end after the deadline. */

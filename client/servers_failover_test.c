@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "client_int.h"
-#include "testing/fake_cluster.inc"
+#include "testing/fake_servers.inc"
 
 static int get(struct flotilla *db, struct flotilla_error *e)
 {
