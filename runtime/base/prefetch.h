@@ -2,12 +2,15 @@
 #pragma once
 
 #include <stddef.h>
+#include <stdint.h>
 
 enum { PREFETCH_LINE_BYTES = 64 };
 
-/* Always inlined: gcc finds no effect in this function, and would drop calls of it. */
+/* `start` may be any address, also NULL. Always inlined: gcc finds no effect in this function, and would drop calls of
+ * it. */
 static inline __attribute__((always_inline)) void prefetch(const void *start, size_t bytes)
 {
+#pragma GCC unroll 32
     for (size_t at = 0; at < bytes; at += PREFETCH_LINE_BYTES)
-        __builtin_prefetch((const char *)start + at);
+        __builtin_prefetch((const void *)((uintptr_t)start + at));
 }

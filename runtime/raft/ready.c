@@ -11,6 +11,8 @@
 
 #include <assert.h>
 
+#include "base/prefetch.h"
+
 enum { POOL_MAX = 128 }; /* turns, each of about 8 KiB */
 
 /* ---- Message queues ---- */
@@ -74,7 +76,11 @@ static bool take_from_pool(struct raft *r)
         return false;
     r->turn = pool->first;
     pool->first = r->turn->next;
-    pool->count--;
+    if (--pool->count > 0) { /* the groups of a batch take turns one after the other */
+        prefetch(pool->first->out.msgs, 4 * sizeof(struct raft_msg));
+        prefetch(pool->first->after.msgs, 2 * sizeof(struct raft_msg));
+        prefetch(pool->first->next, sizeof *pool->first);
+    }
     return true;
 }
 
