@@ -9,6 +9,7 @@
 
 #include "base/array.h"
 #include "base/must.h"
+#include "base/prefetch.h"
 #include "store_int.h"
 
 /* What the index of the log (wal_index.h) needs of one record in the batch. */
@@ -304,6 +305,23 @@ static err_t index_record(struct storage *store, const struct storage_records *r
     }
 }
 
+/* Loads what index_record() needs into the CPU's cache, in two passes, so that the misses of different regions
+ * overlap. */
+static void prefetch_index(const struct wal_index *wal_index, const struct storage_records *records)
+{
+    const struct wal_index_region *region;
+    for (uint32_t i = 0; i < records->count; i++)
+        prefetch(wal_index_region(wal_index, records->pending[i].region), sizeof *region);
+    for (uint32_t i = 0; i < records->count; i++) {
+        region = wal_index_region(wal_index, records->pending[i].region);
+        if (region == NULL || region->place_count == 0)
+            continue;
+        prefetch(region->places, sizeof *region->places);
+        prefetch(region->places + region->place_count, sizeof *region->places);
+        prefetch(region->runs, sizeof *region->runs);
+    }
+}
+
 err_t store_write_records(struct storage *store, struct storage_records *records, struct err *e)
 {
     assert(records->store == store && records->count > 0);
@@ -317,6 +335,7 @@ err_t store_write_records(struct storage *store, struct storage_records *records
         if (records->pending[i].kind == WAL_APPEND)
             extent->crc = wal_batch_crc(&records->batch, extent->offset, extent->bytes);
     }
+    prefetch_index(&store->wal_index, records);
     env_lock_enter(store->wal_index_lock);
     for (uint32_t i = 0; i < records->count && rc == ERR_OK; i++)
         rc = index_record(store, records, &records->pending[i]);
