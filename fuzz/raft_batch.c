@@ -81,6 +81,9 @@ static err_t read_and_write(struct bytes in, const Flotilla__Raft__RaftBatch *th
         FUZZ_CHECK(region_batch_begin(again, r.from_store, r.to_store, r.hlc) == ERR_OK);
     if (r.safe_report.len > 0)
         check_report(r.safe_report);
+    struct bytes ahead = r.rest;
+    for (uint64_t id; region_batch_peek(&ahead, &id);)
+        FUZZ_CHECK(ahead.len < r.rest.len);
     while (rc == ERR_OK && (rc = region_batch_next(&r, &m, &e)) == ERR_OK) {
         if (theirs != NULL) {
             FUZZ_CHECK(n < theirs->n_messages);

@@ -301,7 +301,6 @@ static void task_applied(struct region_store *rs, struct region_apply_task *t)
     struct region *r = t->region;
     if (r->retired != NULL)
         return; /* region_retire() has already ended the region's requests */
-    region_prefetch(r);
     for (uint32_t i = 0; i < t->count; i++) {
         const struct region_entry *entry = t->entries[i];
         rs->stats.applied += entry->index - r->applied;
@@ -356,6 +355,10 @@ static void batch_applied(struct region_apply_batch *batch)
     region_admin_applied(rs, batch->rc == ERR_OK && !rs->stats.store_failed);
     if (storage_apply_misplaced(batch->apply) > 0)
         log_misplaced_keys(rs, storage_apply_misplaced(batch->apply));
+    struct region_prefetch ahead = { 0 };
+    list_for_each(node, &tasks)
+        region_prefetch_add(&ahead, container_of(node, struct region_apply_task, node)->region);
+    region_prefetch_end(&ahead);
     list_for_each(node, &tasks) {
         struct region_apply_task *t = container_of(node, struct region_apply_task, node);
         t->region->apply.queued_bytes -= t->bytes;

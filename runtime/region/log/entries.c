@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "base/prefetch.h"
 #include "storage/state.h"
 
 struct region_entry *region_entry_new(uint32_t len)
@@ -127,6 +128,12 @@ struct region_entry *region_entries_get(const struct region_entries *c, raft_ind
     if (index < c->first || index >= c->first + c->count)
         return NULL;
     return *entry_slot(c, (uint32_t)(index - c->first));
+}
+
+void region_entries_prefetch(const struct region_entries *c)
+{
+    if (c->cap > 0)
+        prefetch(entry_slot(c, c->count), sizeof(void *));
 }
 
 void region_entries_drop(struct region_entries *c, raft_index index)

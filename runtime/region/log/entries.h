@@ -46,3 +46,5 @@ void region_entries_push(struct region_entries *c, struct region_entry *entry);
 struct region_entry *region_entries_get(const struct region_entries *c, raft_index index);
 /* Drops all entries up to and including `index`. */
 void region_entries_drop(struct region_entries *c, raft_index index);
+/* Loads the place of the next entry into the CPU's cache. */
+void region_entries_prefetch(const struct region_entries *c);

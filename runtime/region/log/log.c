@@ -64,7 +64,6 @@ static void append_enqueue(struct region_log_append *a)
 static void deliver(struct region *r, const struct raft_msg *m)
 {
     if (m->to == r->peer) {
-        region_prefetch(r);
         (void)!raft_step(r->raft, m);
         region_schedule(r);
     } else {
@@ -268,6 +267,11 @@ static void batch_done(struct region_log_batch *b)
 {
     if (b->stamp_bound != 0)
         b->rs->clock.durable_bound = b->stamp_bound;
+    struct region_prefetch ahead = { 0 };
+    for (size_t i = 0; i < b->reply_count; i++)
+        if (b->replies[i].marker_only)
+            region_prefetch_add(&ahead, b->replies[i].region);
+    region_prefetch_end(&ahead);
     for (size_t i = 0; i < b->reply_count; i++) {
         struct region_log_reply reply = b->replies[i];
         if (reply.marker_only) {

@@ -611,6 +611,18 @@ err_t region_batch_next(struct region_batch_reader *r, struct region_message *re
     return ERR_NOT_FOUND; /* region_batch_open() has checked all fields, so this is the end of the batch */
 }
 
+bool region_batch_peek(struct bytes *rest, uint64_t *region_id)
+{
+    struct pb_field message, first;
+    while (pb_next(rest, &message))
+        if (message.number == PB_RAFT_BATCH_MESSAGES && pb_next(&message.bytes, &first) &&
+            first.number == PB_RAFT_MESSAGE_REGION_ID) {
+            *region_id = first.value;
+            return true;
+        }
+    return false;
+}
+
 void region_batch_reader_free(struct region_batch_reader *r)
 {
     free(r->ents);

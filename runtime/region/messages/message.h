@@ -125,4 +125,7 @@ MUST_USE err_t region_batch_open(struct region_batch_reader *r, struct bytes in,
  * there are no more messages. ERR_CORRUPTION: the rest of the batch cannot be trusted. ERR_NOMEM. */
 MUST_USE err_t region_batch_next(struct region_batch_reader *r, struct region_message *ret,
                                  struct err *e);
+/* Skips the next message in `rest`, a copy of an open reader's, and sets the id of its region. This is only a hint: the
+ * message is not checked. False: there are no more messages. */
+bool region_batch_peek(struct bytes *rest, uint64_t *region_id);
 void region_batch_reader_free(struct region_batch_reader *r); /* {0} is allowed */

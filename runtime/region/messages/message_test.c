@@ -203,10 +203,14 @@ TEST(batch_messages_are_read_as_they_were_written)
         uint8_t *copy = exact_copy(buf_bytes(&out));
         CHECK_OK(region_batch_open(&r, bytes_from(copy, out.len), &e), e);
         CHECK(r.from_store == 7 && r.to_store == 300 && r.hlc == 0x0123456789abcdef);
+        struct bytes ahead = r.rest;
+        uint64_t id;
         for (unsigned i = 0; i < BATCH; i++) {
+            CHECK(region_batch_peek(&ahead, &id) && id == d[i].m.region_id);
             CHECK_OK(region_batch_next(&r, &m, &e), e);
             check_same(&m, &d[i].m);
         }
+        CHECK(!region_batch_peek(&ahead, &id));
         CHECK_EQ(region_batch_next(&r, &m, &e), ERR_NOT_FOUND);
         free(copy);
     }

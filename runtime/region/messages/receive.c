@@ -359,7 +359,6 @@ static void handle_message(struct region_store *rs, uint64_t store, struct regio
         receive_absent(rs, store, m);
         return;
     }
-    region_prefetch(r);
     if (!is_for_group(r, store, m)) {
         rs->stats.messages_refused++;
         return;
@@ -401,6 +400,17 @@ static void log_refused(struct region_store *rs, uint64_t from, const struct err
     rs->links.next_refused_log_ns = env_now(rs->env) + SECOND;
 }
 
+static void prefetch_receivers(struct region_store *rs, struct bytes messages)
+{
+    struct region_prefetch ahead = { 0 };
+    for (uint64_t id; region_batch_peek(&messages, &id);) {
+        const struct region *r = region_find(rs, id);
+        if (r != NULL)
+            region_prefetch_add(&ahead, r);
+    }
+    region_prefetch_end(&ahead);
+}
+
 err_t region_store_receive(struct region_store *rs, uint64_t from, struct bytes body, struct err *e)
 {
     struct region_message m;
@@ -438,6 +448,7 @@ err_t region_store_receive(struct region_store *rs, uint64_t from, struct bytes 
     link->debt = (struct region_debt){ reader->status.debt, env_now(rs->env) };
     if (reader->safe_report.len > 0)
         rc = region_safe_receive(rs, link, reader->safe_report, e);
+    prefetch_receivers(rs, reader->rest);
     while (rc == ERR_OK && (rc = region_batch_next(reader, &m, e)) == ERR_OK) {
         rs->stats.messages_in++;
         /* A leader's stamps must be above the safe times that its voters have confirmed, even if its clock is wrong. */

@@ -406,9 +406,12 @@ void region_propose_turn(struct region_store *rs)
         return;
     uint64_t now = env_now(rs->env);
     bool is_closed = rs->gate.is_closed != NULL && rs->gate.is_closed(rs->gate.user);
+    struct region_prefetch ahead = { 0 };
+    list_for_each(node, &rs->proposing)
+        region_prefetch_add(&ahead, container_of(node, struct region, proposing));
+    region_prefetch_end(&ahead);
     list_for_each_safe(node, &rs->proposing) {
         struct region *r = container_of(node, struct region, proposing);
-        region_prefetch(r);
         if (r->writes.version != r->meta.version)
             route_again(r);
         uint64_t window = region_share_window(r, now);
