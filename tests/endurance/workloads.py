@@ -45,7 +45,7 @@ class Orders(Workload):
 class Bank(Workload):
     """Concurrent transfers between regions. The model shows any that is lost or doubled."""
 
-    period, regions = 1, 100
+    period, regions = 1.0, 100
     ACCOUNTS, TELLERS = 500, 4
 
     async def step(self) -> None:

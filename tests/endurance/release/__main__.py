@@ -128,7 +128,7 @@ class Run:
             await self.primary.command("user", "create", user)
         for workload in (self.bulk, self.bank, self.members, self.jobs):
             await self.create_namespace(workload)
-        for words in (["app", "push", applications.FOLDER / "members"],
+        for words in (["app", "push", f"{applications.FOLDER}/members"],
                       ["region", "split", "--parts", "('members.by_email')"],
                       ["user", "grant", "shop", "call"]):
             await eventually(partial(self.primary.command, *words, "-n", "members"))
@@ -210,11 +210,11 @@ class Run:
         for number in range(MOMENTS):
             moment = self.finalized + (now - self.finalized) * (number + 1) / MOMENTS
             at = datetime.fromtimestamp(moment, timezone.utc).isoformat(timespec="milliseconds")
-            for workload in (self.bank, self.members):
-                name = f"{workload.name}-{number}"
-                await self.backup.restore(target, "--at", at, "-n", workload.name, "--as", name)
-                async with await target.connect(name) as db:
-                    await eventually(partial(workload.check_at, db, moment), seconds=10)
+            for name, check in [("bank", self.bank.check_at), ("members", self.members.check_at)]:
+                copy = f"{name}-{number}"
+                await self.backup.restore(target, "--at", at, "-n", name, "--as", copy)
+                async with await target.connect(copy) as db:
+                    await retried(partial(check, db, moment))
         await target.stores[0].process.stop(signal.SIGTERM)
 
     async def check_primary(self) -> None:

@@ -17,7 +17,7 @@ from typing import TypeVar
 import flotilla
 import workloads
 from release.hosts import Site
-from release.ledger import Ledger
+from release.timeline import Timeline
 from stores import Cluster
 from waiting import LONG_PATIENCE_SECONDS, PATIENCE_SECONDS, eventually, require, retried
 from workload import Plan, Workload
@@ -98,17 +98,17 @@ class Bank(workloads.Bank):
 
     def __init__(self, cluster: Cluster, plan: Plan) -> None:
         super().__init__(cluster, plan)
-        self.ledgers = defaultdict[bytes, Ledger[tuple[bytes, bytes, int]]](Ledger)
+        self.timelines = defaultdict[bytes, Timeline[tuple[bytes, bytes, int]]](Timeline)
 
     async def pay(self, teller: bytes, payer: bytes, payee: bytes, amount: int) -> None:
         began = time.time()
         await through_switchover(partial(super().pay, teller, payer, payee, amount))
-        self.ledgers[teller].add((payer, payee, amount), began)
+        self.timelines[teller].add((payer, payee, amount), began)
 
     async def check_at(self, db: flotilla.AsyncClient, moment: float) -> None:
         found = Counter({key: int(value) async for key, value in db.scan()})
-        for teller, ledger in self.ledgers.items():
-            for payer, payee, amount in ledger.first(found.pop(teller, -1) + 1, moment):
+        for teller, timeline in self.timelines.items():
+            for payer, payee, amount in timeline.first(found.pop(teller, -1) + 1, moment):
                 found[payer] += amount
                 found[payee] -= amount
         wrong = {account: error for account, error in found.items() if error}
@@ -123,7 +123,7 @@ class Members(Workload):
 
     def __init__(self, cluster: Cluster, plan: Plan) -> None:
         super().__init__(cluster, plan)
-        self.ledger = Ledger[tuple[int, str]]()
+        self.timeline = Timeline[tuple[int, str]]()
         self.emails: dict[int, str] = {}
 
     async def register(self, member: int, email: str) -> None:
@@ -132,7 +132,7 @@ class Members(Workload):
         async def call() -> None:
             nonlocal attempts
             attempts += 1
-            result = await self.db.call("register", len(self.ledger.changes), member, email)
+            result = await self.db.call("register", len(self.timeline.changes), member, email)
             require(result == b"done" or attempts > 1, "members: a call has run twice")
 
         await through_switchover(lambda: retried(call))
@@ -148,11 +148,11 @@ class Members(Workload):
         email, began = f"{self.random.getrandbits(64):x}@example.com", time.time()
         await self.register(member, email)
         self.emails[member] = email
-        self.ledger.add((member, email), began)
+        self.timeline.add((member, email), began)
         self.operations += 1
 
     async def check_at(self, db: flotilla.AsyncClient, moment: float) -> None:
-        emails = dict(self.ledger.first(int(await db.get("calls") or 0), moment))
+        emails = dict(self.timeline.first(int(await db.get("calls") or 0), moment))
         for name, rows in zip(["table", "index"], await db.call("list", text=True)):
             found = sorted((row["id"], row["email"]) for row in rows)
             require(found == sorted(emails.items()), f"members: the {name} has wrong rows")

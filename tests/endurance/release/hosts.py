@@ -4,6 +4,7 @@ import contextlib
 import os
 import signal
 from pathlib import Path
+from typing import Any
 
 import flotilla
 from stores import Cluster, Process, Store
@@ -72,7 +73,7 @@ class Site(Cluster):
         self.folder, self.cleanup, self.program = folder, cleanup, LAST_RELEASE
         self.hosts: list[Host] = []
 
-    def credentials(self, user: str) -> dict[str, str]:
+    def credentials(self, user: str) -> dict[str, Any]:
         return {"ca_file": f"{self.folder}/{user}/ca.crt",
                 "cert_file": f"{self.folder}/{user}/user.crt",
                 "key_file": f"{self.folder}/{user}/user.key"}

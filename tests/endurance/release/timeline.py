@@ -11,7 +11,7 @@ ACCURACY_SECONDS = 0.5  # hlc.max_offset_ms: docs/reference/moments.md
 Change = TypeVar("Change")
 
 
-class Ledger(Generic[Change]):
+class Timeline(Generic[Change]):
     """The changes of one writer, which begins each after the last was acknowledged."""
 
     def __init__(self) -> None:
