@@ -49,6 +49,8 @@ describe('the guard of regions', function()
     local function split_into(count) return { regions = count, bytes = 5e9, causes = { { quiet_splits = count - 4, tiny_splits = 0 } } } end
     assert.is_nil(regions.harm(loaded, split_into(140)))
     assert.is_string(regions.harm(loaded, split_into(400)))
+    local tiny = { regions = 4600, bytes = 2 ^ 40, causes = { { quiet_splits = 504, tiny_splits = 504 } } }
+    assert.is_string(regions.harm({ regions = 4096, bytes = 2 ^ 40 }, tiny))
   end)
 
   it('does not count the splits between namespaces that delay each other', function()

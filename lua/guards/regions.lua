@@ -5,7 +5,7 @@
 
 local FACTOR, SURPLUS_MIN, TINY_MAX = 4, 50, 500
 local REGION_BYTES_MIN = 8192 -- new data explains no smaller regions, even if the cluster was empty
-local REGION_BYTES_MAX = 2 ^ 26 -- data explains regions of this size, even if a fast load has left larger ones
+local REGION_BYTES_MAX = 2 ^ 24 -- larger regions are never too many, such as those that a fast load has left to split
 
 ---@type kv.Guard
 return {
@@ -13,14 +13,14 @@ return {
   harm = function(before, now)
     local region_bytes = math.max(before.bytes / math.max(before.regions, 1), REGION_BYTES_MIN)
     local explained = before.regions + math.max(0, now.bytes - before.bytes) / region_bytes
-    explained = math.max(explained, now.bytes / REGION_BYTES_MAX)
     local surplus, too_many = now.regions - explained, math.max(SURPLUS_MIN, (FACTOR - 1) * explained)
     local quiet, tiny, worst = 0, 0, now.causes[1]
     for _, cause in ipairs(now.causes) do
       quiet, tiny = quiet + cause.quiet_splits, tiny + cause.tiny_splits
       if cause.quiet_splits > worst.quiet_splits then worst = cause end
     end
-    if math.min(surplus, quiet) >= too_many or math.min(surplus, tiny) >= TINY_MAX then
+    local are_small = now.bytes / now.regions < REGION_BYTES_MAX
+    if are_small and math.min(surplus, quiet) >= too_many or math.min(surplus, tiny) >= TINY_MAX then
       local kib = now.bytes / now.regions / 1024
       return ('the regions have grown from %d to %d, of %.1f KiB on average'):format(before.regions, now.regions, kib), worst
     end
