@@ -5,6 +5,7 @@ import asyncio
 import contextlib
 import itertools
 import json
+import math
 import signal
 import sys
 import time
@@ -30,7 +31,8 @@ MEMORY_MARGIN_MIB = 100  # docs/reference/memory.md
 MOMENTS = 10
 FAULTS_END, LOAD_ENDS = 0.8, 0.96  # as shares of the run
 MIXED_SHARE = 0.004  # for each step of an upgrade
-TENANTS_ALERTS = {"NamespaceFull", "NamespaceFills", "NamespaceNearRate", "RequestsRefused"}
+TENANTS_ALERTS = {
+    "NamespaceFull@*", "NamespaceFills@*", "NamespaceNearRate@*", "RequestsRefused@*"}
 TOLD_TO_STOP = 130  # the exit code of `backup follow` and `restore --follow`
 
 
@@ -53,7 +55,7 @@ class Run:
         self.failures: list[str] = []
         self.began = time.time()
         self.longest_step = self.peak_mib = 0.0  # of the present part
-        self.finalized = self.gaps_before = 0.0
+        self.finalized, self.gaps_before = math.inf, 0
 
     # Parts and applications. After a failure the run goes on, so that it can find others.
 
@@ -68,22 +70,26 @@ class Run:
         try:
             await work()
             await self.primary.until_healthy(LONG_PATIENCE_SECONDS)
-            await self.prometheus.until_silent()
+            await self.prometheus.until_silent("firing")
             require(self.peak_mib <= MEMORY_MIB + MEMORY_MARGIN_MIB or began < self.finalized,
                     f"a store has used {self.peak_mib:.0f} MiB")
         except Exception:
             self.fail(work.__name__)
         print(f"{time.strftime('%T')}  {work.__name__.replace('_', ' '):19} "
               f"{time.time() - began:7.0f} {self.longest_step:13.1f} {self.peak_mib:9.0f}  "
-              + " ".join(sorted(self.prometheus.seen - self.prometheus.excused)))
+              + " ".join(sorted(self.prometheus.seen)))
 
-    async def observe(self) -> None:
+    async def observe_alerts(self) -> None:
+        while True:
+            self.prometheus.seen |= await self.prometheus.unexcused("firing")
+            await asyncio.sleep(1)
+
+    async def observe_memory(self) -> None:
         while True:
             for host in self.primary.hosts + self.standby.hosts:
                 with contextlib.suppress(Failure, OSError, IndexError):  # the store is down
                     self.peak_mib = max(self.peak_mib, host.process.memory_mib())
-            await self.prometheus.firing()
-            await asyncio.sleep(1)
+            await asyncio.sleep(0.25)
 
     def start(self, workload: Workload) -> None:
         async def run() -> None:
@@ -142,14 +148,16 @@ class Run:
     async def first_backup(self) -> None:
         await self.backup.start(self.cleanup)
 
-    async def load_standby(self) -> None:
+    def follow_repository(self) -> None:
         self.follower = Process(self.folder / "standby.log", *self.standby.options, "restore",
                                 *self.backup.reading, "--follow", program=self.standby.program)
         self.cleanup.callback(self.follower.kill)
 
+    async def load_standby(self) -> None:
         async def has_loaded() -> None:
             require("is loaded" in self.follower.log.read_text(), self.follower.quote_log())
 
+        self.follow_repository()
         await eventually(has_loaded, seconds=LONG_PATIENCE_SECONDS)
         await until_current(self.standby, self.follower, LONG_PATIENCE_SECONDS)
 
@@ -170,6 +178,7 @@ class Run:
         await self.install(LAST_RELEASE)
 
     async def finalize(self) -> None:
+        self.gaps_before = await self.backup.gaps()
         await self.standby.hosts[0].install(PROGRAM)
         for site in (self.primary, self.standby):
             site.program = PROGRAM
@@ -177,8 +186,9 @@ class Run:
         await self.backup.process.stop(signal.SIGTERM, TOLD_TO_STOP)
         self.backup.follow(self.cleanup)
         await self.follower.stop(signal.SIGTERM, TOLD_TO_STOP)
-        await self.load_standby()
-        self.finalized, self.gaps_before = time.time(), await self.backup.gaps()
+        self.follow_repository()
+        await until_current(self.standby, self.follower, LONG_PATIENCE_SECONDS)
+        self.finalized = time.time()
 
     # The new release.
 
@@ -192,13 +202,11 @@ class Run:
         self.prometheus.excused |= TENANTS_ALERTS
         self.start(self.greedy)
         self.start(self.hoarder)
-        await self.prometheus.until_firing("NamespaceFull")
-        before = self.greedy.operations
-        await asyncio.sleep(20)
-        rate = (self.greedy.operations - before) / 20
-        require(0.5 < rate / self.greedy.RATE < 1.5, f"the greedy tenant wrote {rate} a second")
+        await self.prometheus.until_firing("NamespaceFull@primary")
+        await self.greedy.check_rate()
 
     async def tenants_leave(self) -> None:
+        await self.greedy.check_rate()
         await self.stop(self.greedy, self.hoarder)
         await self.hoarder.check(self.hoarder.db)
         await self.hoarder.write(dict.fromkeys(self.hoarder.rows))
@@ -220,19 +228,36 @@ class Run:
     async def check_primary(self) -> None:
         await self.stop(self.bulk, self.jobs)
         await self.jobs.finish(self.jobs.producer)
+        completed = (self.primary.folder / "completed").read_text().split()
+        require(len(completed) == len({*completed}), "a job has completed twice")
         await retried(partial(self.bulk.check, self.bulk.db))
         self.prometheus.excused -= TENANTS_ALERTS
+        await self.prometheus.until_silent("firing", "pending")
+
+    async def compare_replicas(self) -> None:
+        """A second replica confirms each region of a backup."""
+        file = self.folder / "full.backup"
+        backup = Process(self.folder / "compare.log", *self.primary.options,
+                         "backup", "create", file)
+        code = await asyncio.to_thread(backup.child.wait)
+        require(code == 0 and "unconfirmed" not in backup.log.read_text(), backup.quote_log())
+        file.unlink()
 
     async def switchover(self) -> None:
         """As in docs/guides/backup.md, while the bank and the table are being written."""
         await asyncio.sleep(self.seconds_until(LOAD_ENDS))
+        self.follower.require_running()
+        self.prometheus.excused.add("WritesStopped@primary")
         stop = json.loads(await self.primary.command("backup", "stop-writes", "-o", "json"))
+        stopped, old_bank, old_members = time.time(), self.bank.db, self.members.db
         await self.backup.restore(self.standby, "--promote", "--stopped-at", stop["time"])
         await self.backup.restore(self.standby, "--users")
         for workload in (self.bank, self.members):
             workload.db = await self.standby.connect(workload.name)
         await asyncio.sleep(10)
         await self.stop(self.bank, self.members)
+        await self.bank.check_at(old_bank, stopped)
+        await self.members.check_at(old_members, stopped)
         require(await self.backup.gaps() == self.gaps_before, "the continuous backup has a gap")
 
     async def check_standby(self) -> None:
@@ -241,27 +266,31 @@ class Run:
                 await workload.check(db)
         await self.jobs.check_site(self.standby)
 
-    async def run(self) -> None:
-        await self.set_up()
-        observer = asyncio.create_task(self.observe())
+    async def run_parts(self) -> None:
         events = faults.Faults(self.primary, self.backup, self.prometheus)
         print("    time  part                seconds  longest step  peak MiB  alerts")
+        for work in (self.load, self.first_backup, self.load_standby, self.upgrade,
+                     self.downgrade, self.upgrade, self.finalize, self.tenants_come,
+                     *(getattr(events, name) for name in self.chosen or faults.ALL)):
+            await self.part(work)
+        for name in itertools.cycle([name for name in faults.REPEATED
+                                     if name in (self.chosen or faults.ALL)]):
+            if self.seconds_until(FAULTS_END) < 0:
+                break
+            await self.part(getattr(events, name))
+        for work in (self.tenants_leave, self.points_in_time, self.compare_replicas,
+                     self.check_primary, self.switchover, self.check_standby):
+            await self.part(work)
+
+    async def run(self) -> None:
+        await self.set_up()
         async with (self.jobs.bullmq(self.primary, "work"),
-                    self.jobs.bullmq(self.primary, "produce") as self.jobs.producer):
-            self.finalized = float("inf")
-            for work in (self.load, self.first_backup, self.load_standby, self.upgrade,
-                         self.downgrade, self.upgrade, self.finalize, self.tenants_come,
-                         *(getattr(events, name) for name in self.chosen or faults.ALL)):
-                await self.part(work)
-            for name in itertools.cycle(self.chosen or faults.REPEATED):
-                if self.seconds_until(FAULTS_END) < 0:
-                    break
-                await self.part(getattr(events, name))
-            for work in (self.tenants_leave, self.points_in_time, self.check_primary):
-                await self.part(work)
-        await self.part(self.switchover)
-        await self.part(self.check_standby)
-        observer.cancel()
+                    self.jobs.bullmq(self.primary, "produce") as producer):
+            self.jobs.producer = producer
+            tasks = [asyncio.create_task(work()) for work in
+                     (self.run_parts, self.observe_alerts, self.observe_memory)]
+            ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            ended.pop().result()
         self.report()
 
     def report(self) -> None:

@@ -220,8 +220,15 @@ class Greedy(Workload):
 
     async def step(self) -> None:
         async def write(caller: int) -> None:
-            with contextlib.suppress(flotilla.Error):
+            with contextlib.suppress(
+                    flotilla.ResourceExhausted, flotilla.Unavailable, flotilla.Undetermined):
                 await self.db.options(timeout=1).put(b"%d" % caller, os.urandom(self.BYTES))
                 self.operations += 1
 
         await asyncio.gather(*map(write, range(self.CALLERS)))
+
+    async def check_rate(self) -> None:
+        before, seconds = self.operations, 20
+        await asyncio.sleep(seconds)
+        rate = (self.operations - before) / seconds
+        require(0.5 < rate / self.RATE < 1.5, f"greedy: it has written {rate} a second")

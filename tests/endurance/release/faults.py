@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import mmap
 import random
 import signal
 from collections.abc import AsyncIterator
@@ -20,10 +21,13 @@ HARMFUL_RULE = "return { may_lead = function(store) return store.labels.host == 
 class Faults:
     def __init__(self, site: Site, backup: ContinuousBackup, prometheus: Prometheus) -> None:
         self.site, self.backup, self.prometheus = site, backup, prometheus
-        self.random = random.Random()
+        self.random = random.Random("faults")
 
     def any_host(self) -> Host:
         return self.random.choice(self.site.hosts)
+
+    async def until_node_alert(self, *patterns: str) -> None:
+        await self.prometheus.until_firing(*patterns, seconds=NODE_ALERT_SECONDS)
 
     @contextlib.asynccontextmanager
     async def killed(self, *hosts: Host) -> AsyncIterator[None]:
@@ -36,7 +40,7 @@ class Faults:
             for host in hosts:
                 host.start()
             for host in hosts:
-                await host.metric("ready")
+                await host.until_ready()
 
     async def rolling_restart(self) -> None:
         for host in self.site.hosts:
@@ -57,8 +61,9 @@ class Faults:
             pass
 
     async def lost_store(self) -> None:
-        async with self.killed(self.any_host()):
-            await self.prometheus.until_firing("NodeUnreachable", seconds=NODE_ALERT_SECONDS)
+        host = self.any_host()
+        async with self.killed(host):
+            await self.until_node_alert(f"NodeUnreachable@{host.ip}")
 
     async def partition(self) -> None:
         """Packets between one store and the others get lost. Clients still reach all stores."""
@@ -68,7 +73,7 @@ class Faults:
         for a, b in cuts:
             await ip(f"-n {a.name} neighbour replace {b.ip} dev eth0 lladdr 02:00:00:00:00:00")
         try:
-            await self.prometheus.until_firing("NotReady", seconds=NODE_ALERT_SECONDS)
+            await self.until_node_alert(f"NotReady@{lonely.ip}")
         finally:
             for a, b in cuts:
                 await ip(f"-n {a.name} neighbour delete {b.ip} dev eth0")
@@ -85,27 +90,26 @@ class Faults:
                 tracers.callback(tracer.child.wait)
                 tracers.callback(tracer.child.terminate)
             # A store whose write or compaction fails restarts, and does not answer meanwhile.
-            await self.prometheus.until_firing(
-                "FileUnreadable", "NodeUnreachable", seconds=NODE_ALERT_SECONDS)
+            await self.until_node_alert("FileUnreadable@*", "NodeUnreachable@*")
 
     async def flipped_byte(self) -> None:
         host = self.any_host()
-        number = (await self.row_of(host))["id"]
+        number, earlier = (await self.row_of(host))["id"], await host.metric("disk_recent_damages")
 
         async def flip() -> None:
             """A compaction may replace the file before anything has read the byte."""
             files = [file for file in host.folder.glob("db/*.sst") if file.stat().st_size > 2**20]
-            with max(files).open("r+b") as file:
-                offset = file.seek(0, 2) // 3
-                byte = file.seek(offset) and file.read(1)[0]
-                file.seek(offset)
-                file.write(bytes([byte ^ 0xFF]))
+            require(files, f"{host.name} has no large file")
+            with max(files).open("r+b") as file, mmap.mmap(file.fileno(), 0) as content:
+                content[self.random.randrange(len(content) // 2)] ^= 0xFF
             with contextlib.suppress(Failure):  # the store restarts when it finds the byte
                 await self.site.command("store", "compact", number)
-            await self.prometheus.until_firing("FileDamaged", seconds=60)
+            await self.site.until_healthy(LONG_PATIENCE_SECONDS)
+            require(await host.metric("disk_recent_damages") > earlier, "the byte was not found")
 
-        self.prometheus.excused.add("FileDamaged")  # it warns of the disk for a day
+        self.prometheus.excused.add(f"FileDamaged@{host.ip}")  # it warns of the disk for a day
         await eventually(flip, (Failure, FileNotFoundError))
+        await self.until_node_alert(f"FileDamaged@{host.ip}")
 
     async def row_of(self, host: Host) -> dict[str, str]:
         rows = json.loads(await self.site.command("store", "list", "-o", "json"))
@@ -129,14 +133,15 @@ class Faults:
         rule.write_text(HARMFUL_RULE)
         await self.site.command("policy", "push", policy, "--trial", "30m")
         rule.unlink()
-        await self.prometheus.until_firing("PolicyRolledBack")
+        await self.prometheus.until_firing("PolicyRolledBack@primary")
         await self.site.command("policy", "rollback")  # confirms it
 
     async def repository_outage(self) -> None:
         """The repository looks like a mount point whose file system has gone."""
         await command("-t", "tmpfs", "-r", "none", self.backup.repository, program="mount")
         try:
-            await self.prometheus.until_firing("ChangesBehind")
+            await self.prometheus.until_firing(
+                *(f"ChangesBehind@{host.ip}" for host in self.site.hosts))
         finally:
             await command("--lazy", self.backup.repository, program="umount")
         await self.backup.catch_up()

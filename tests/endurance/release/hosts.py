@@ -8,10 +8,10 @@ from typing import Any
 
 import flotilla
 from stores import Cluster, Process, Store
-from waiting import PATIENCE_SECONDS, command, eventually, retried
+from waiting import PATIENCE_SECONDS, command, eventually, require, retried
 
 LAST_RELEASE = os.environ["FLOTILLA_RELEASED"]
-MEMORY_MIB = 1024
+MEMORY_MIB = 256  # so little that the caches fill
 
 
 async def ip(words: str) -> None:
@@ -58,7 +58,13 @@ class Host(Store):
     async def restart(self, how: signal.Signals) -> None:
         await self.process.stop(how)
         self.start()
-        await self.metric("ready")
+        await self.until_ready()
+
+    async def until_ready(self) -> None:
+        async def ask() -> None:
+            require(await self.metric("ready"), f"{self.name} is not ready")
+
+        await eventually(ask)
 
     async def install(self, program: str) -> None:
         self.program = program
@@ -92,7 +98,7 @@ class Site(Cluster):
             await host.create()
             for user in ("admin", "shop", "prometheus"):
                 await eventually(lambda: host.command("cert", "user", self.folder / user))
-        await host.metric("ready")
+        await host.until_ready()
         self.hosts.append(host)
         self.endpoint = ",".join(each.address for each in self.hosts)
         return host

@@ -19,7 +19,9 @@ function work() {
   }
   // A job that was taken by a command whose reply got lost comes back when its lock has expired.
   const stalls = { lockDuration: 10000, stalledInterval: 2000, maxStalledCount: 100 }
-  new Worker('jobs', run, { connection, concurrency: 4, ...stalls }).on('error', report)
+  new Worker('jobs', run, { connection, concurrency: 4, ...stalls })
+    .on('error', report)
+    .on('completed', job => fs.appendFileSync('completed', `${job.id}\n`))
 }
 
 async function produce() {
