@@ -96,12 +96,22 @@ start 2
 is_healed 2 2
 cluster_stop || failed 'a store has not stopped cleanly'
 
-case_of 'a single node serves its other keys, and names the lost ones'
+case_of 'a metric shows a read error while it lasts'
 node_new "$tmp/alone" "$options" || die 'init has failed'
 node_start || die 'the node did not start'
 fill
 run 0 "$f" backup create "$tmp/backup"
 node_stop
+node_start || die 'the node did not start'
+place=$(file_of "$tmp/alone/data" k01000)
+cp "${place%:*}" "$tmp/whole" && truncate -s "${place#*:}" "${place%:*}"
+unreadable() { "$f" kv get -n orders k01000 --timeout 200; "$f" metrics --prefix flotilla_disk_unreadable -o json; }
+until_says '"value": 1' unreadable
+cp "$tmp/whole" "${place%:*}"
+until_says '"value": 0' unreadable
+node_stop
+
+case_of 'a single node serves its other keys, and names the lost ones'
 flip "$tmp/alone/data" k01000
 node_start || die 'the damaged node did not start'
 until_says 'has cost this store' bash -c "'$f' kv get -n orders k01000 2>&1"
