@@ -250,6 +250,7 @@ start_after_kill() {
 delays_part() {
     local peak
     peak=$(on released load put 256 --keys 1000000 --no-fill | cut -d' ' -f1)
+    on current load put 256 --keys 1000000 --no-fill >/dev/null # so that both clusters are warm
     table=delays goal=1 row 'p99 of puts' p99_at $((peak / 2))
     table=delays goal=none row 'start after kill -9' start_after_kill
 }
