@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Measures the figures of docs/benchmarks.md in one run, in about 35 minutes. Prints each command, and its table.
+# Measures the figures of docs/benchmarks.md in one run, in about two hours. Prints each command, and its table.
 #
-#   bench/manual.sh      after make deps-bench and make build-all, on an idle machine with 20 GB of free disk
+#   bench/manual.sh      after make deps-bench and make build-all, on an idle machine with 80 GB of free disk
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 trap 'exit 130' INT TERM
@@ -31,4 +31,10 @@ measure bench/run.sh regions
 measure REPS=1 SECONDS_EACH=3 bench/history.sh writes scans
 measure REPS=3 STORM_SECONDS=5 bench/tls.sh
 measure bench/assertions.sh
+measure bench/go_client.sh
+measure bench/typescript_client.sh
+measure REPS=2 bench/leases.sh
+measure bench/damage.sh
+measure bench/size.sh one
+measure bench/size.sh three
 exit $status
