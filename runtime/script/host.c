@@ -726,6 +726,7 @@ void script_host_close(struct script_host *host)
         env_lane_close(host->admin_lanes[i]);
     env_lane_close(host->policy_lane);
     env_lane_close(host->report_lane);
+    script_state_close(host->report_state);
     assert(list_empty(&host->tasks));
     notify_waiters(host->waiting, ERR_CANCELLED, "the node is stopping", /* changed */ false);
     script_bundle_free(host->retired);

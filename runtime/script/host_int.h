@@ -67,6 +67,7 @@ struct script_host {
     struct view *spare; /* the view of the last plan: the next one reuses its memory; may be NULL */
     struct env_lane *policy_lane;
     struct env_lane *report_lane;                     /* NULL until needed */
+    struct script_state *report_state;                /* of periodic reports; only for that lane */
     struct env_lane *admin_lanes[SCRIPT_ADMIN_LANES]; /* all but the first: NULL until needed */
     struct env_lock *lock; /* protects `calls`, and wakes the scripts that wait for replies */
     /* `calls`: requests of scripts to the node that are not answered yet (api.c) */

@@ -60,7 +60,7 @@ TEST(host_that_closes_lets_the_caller_of_a_report_retry)
     struct fixture f = open_host(NULL, UNWATCHED);
     err_t rc = ERR_OK;
     script_report(f.host, (struct script_report){ "lib/region_check.lua", 100000, put_region,
-                                                  reported, &rc, /* view */ NULL });
+                                                  reported, .user = &rc });
     close_host(&f);
     CHECK_EQ(rc, ERR_UNAVAILABLE);
 }

@@ -79,6 +79,6 @@ void node_policy_view(struct node *n, const struct value *arguments,
     value_put_copy(request->result, arguments);
     script_report(n->scripts,
                   (struct script_report){ "lib/view_parts.lua", /* rows */ 1, put_arguments,
-                                          part_is_ready, request, &view });
+                                          part_is_ready, request, .view = &view });
     free(stores);
 }

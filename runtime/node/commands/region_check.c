@@ -117,5 +117,5 @@ void node_region_check(struct node *n, const struct value *arguments,
                                         region_health_of(r, &cluster) };
     }
     script_report(n->scripts, (struct script_report){ "lib/region_check.lua", view.region_count,
-                                                      put_facts, reported, c, /* view */ NULL });
+                                                      put_facts, reported, .user = c });
 }

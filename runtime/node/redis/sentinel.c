@@ -149,8 +149,9 @@ void node_redis_run_sentinel(struct node_redis *r, bool has_quorum, bool has_loc
     s->inbox_bytes = 0;
     if (s->outcome != NULL)
         value_put_copy(value_add(&s->arguments), value_get(s->outcome, "state"));
-    script_report(n->scripts, (struct script_report){ "lib/sentinel.lua", /* rows */ 1,
-                                                      give_arguments, round_ended, .user = r });
+    script_report(n->scripts,
+                  (struct script_report){ "lib/sentinel.lua", /* rows */ 1, give_arguments,
+                                          round_ended, .user = r, .is_periodic = true });
 }
 
 /* ---- Commands ---- */

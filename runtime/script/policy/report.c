@@ -15,7 +15,8 @@ struct run {
     struct script_task task;
     struct script_report report;
     struct err error;
-    struct view *view; /* NULL: the report has none */
+    struct view *view;          /* NULL: the report has none */
+    struct script_state **kept; /* NULL: the report has a state of its own */
     struct value *result;
     struct value row; /* kept here, because a Lua error may end push_row() */
 };
@@ -32,17 +33,29 @@ static int push_row(lua_State *L)
     return (int)r->row.count;
 }
 
+/* Pushes the function that a shipped file returns. A state compiles each file once. */
+static void push_function(lua_State *L, const char *file)
+{
+    const char *name = "";
+    struct bytes text = { 0 };
+    lua_getfield(L, LUA_REGISTRYINDEX, file);
+    if (!lua_isnil(L, -1))
+        return;
+    lua_pop(L, 1);
+    for (size_t i = 0; strcmp(name, file) != 0; i++)
+        if (!script_embedded(i, &name, &text))
+            luaL_error(L, "%s is not a shipped script", file);
+    if (script_sources_compile(L, text, name) != 0)
+        lua_error(L);
+    lua_call(L, 0, 1);
+    lua_pushvalue(L, -1);
+    lua_setfield(L, LUA_REGISTRYINDEX, file);
+}
+
 static int call_report(lua_State *L)
 {
     const struct run *r = lua_touserdata(L, 1);
-    const char *name = "";
-    struct bytes text = { 0 };
-    for (size_t i = 0; strcmp(name, r->report.file) != 0; i++)
-        if (!script_embedded(i, &name, &text))
-            return luaL_error(L, "%s is not a shipped script", r->report.file);
-    if (script_sources_compile(L, text, name) != 0)
-        return lua_error(L);
-    lua_call(L, 0, 1);
+    push_function(L, r->report.file);
     lua_pushnumber(L, (double)r->report.count);
     lua_pushvalue(L, 1);
     lua_pushcclosure(L, push_row, 1);
@@ -63,11 +76,14 @@ static void report_run(struct script_task *task)
     struct run *r = container_of(task, struct run, task);
     const struct script_state_config config = { .memory_bytes = MEMORY_BYTES,
                                                 .instructions = UINT64_MAX };
-    struct script_state *s = NULL;
-    if (script_state_open(&config, &s, &r->error) == ERR_OK &&
-        script_state_run(s, &task->stop, call_report, r, &r->error) == ERR_OK)
-        r->result = script_marshal_take(s);
-    script_state_close(s);
+    struct script_state *own = NULL, **s = r->kept != NULL ? r->kept : &own;
+    if ((*s != NULL || script_state_open(&config, s, &r->error) == ERR_OK) &&
+        script_state_run(*s, &task->stop, call_report, r, &r->error) == ERR_OK)
+        r->result = script_marshal_take(*s);
+    if (r->kept == NULL || r->result == NULL) {
+        script_state_close(*s);
+        *s = NULL;
+    }
     value_put_nil(&r->row);
 }
 
@@ -100,6 +116,8 @@ void script_report(struct script_host *host, struct script_report report)
         must(script_view_copy(report.view, &r->view));
     if (host == NULL)
         report_run(&r->task);
+    else if (report.is_periodic)
+        r->kept = &host->report_state;
     if (host != NULL && prepare_lane(host, &r->error) == ERR_OK)
         script_task_start(&r->task, host, host->report_lane, DEADLINE_MS);
     else

@@ -15,6 +15,8 @@ struct script_report {
     void *user;
     /* May be NULL; it is copied. The function also gets it, and the members of its objects (lua/lib/view_parts.lua). */
     const struct pd_view *view;
+    /* Keeps the Lua state for the next report, because making it costs more than a small one. Not with a view. */
+    bool is_periodic;
 };
 /* If `host` is NULL, as in a simulation without scripts, the function runs at once. */
 void script_report(struct script_host *host, struct script_report report);
