@@ -460,8 +460,9 @@ static void update_level_size(struct family *f)
     if (engine->space.level_bytes[f->id] == next)
         return;
     snprintf(text, sizeof text, "%llu", (unsigned long long)next);
-    snprintf(memtable, sizeof memtable, "%llu",
-             (unsigned long long)engine->sizes.memtable * engine->space.scale);
+    /* A large store has too many rows in memtables for the CPU's cache anyway, so one family may fill a whole flush. */
+    uint64_t unit = engine->space.scale > 1 ? engine->sizes.flush : engine->sizes.memtable;
+    snprintf(memtable, sizeof memtable, "%llu", (unsigned long long)unit * engine->space.scale);
     set_options(f, f->id == ENGINE_TICK ? 1 : 2, names, (const char *const[]){ text, memtable });
     engine->space.level_bytes[f->id] = next;
     f->tree.base_level = (int)family_property(engine, f->id, "rocksdb.base-level");

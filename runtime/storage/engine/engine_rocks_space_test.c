@@ -815,11 +815,11 @@ TEST(memtables_and_levels_grow_with_the_store_within_memory_and_free_space)
     run_seconds(&db, 1);
     CHECK_EQ(db.engine->space.level_bytes[ENGINE_DEFAULT], 3 * (256 << 10));
     fill(&db, 1); /* only the next memtable is larger */
-    for (unsigned i = 0; i < 10; i++) {
+    for (unsigned i = 0; i < 16; i++) {
         write_keys(&db, 1000 + 64 * i, 1064 + 64 * i, 1, LARGE);
         run_seconds(&db, 1);
     }
-    CHECK(file_bytes(&db) < 11 * MIB); /* these 40 MiB are not flushed */
+    CHECK(file_bytes(&db) < 11 * MIB); /* these 64 MiB are not flushed */
     free_bytes = MIB;
     run_seconds(&db, 1);
     CHECK_EQ(db.engine->space.scale, 1);
