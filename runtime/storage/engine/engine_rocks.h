@@ -8,6 +8,8 @@
 #include "storage/engine.h"
 
 enum { ROCKS_LEVELS = 7, ROCKS_LEVEL0_FILES = 8 /* RocksDB compacts level 0 at this many files */ };
+/* From this scale on, level 0 is compacted later. That saves rewrites of the next level, but reads have more files. */
+enum { ROCKS_LATE_SCALE = 3, ROCKS_LATE_FILES = 12 };
 /* The debt (engine_stats) begins and is full at these numbers of files in level 0. RocksDB delays writes later. */
 enum {
     ROCKS_DEBT_FILES = 20,
@@ -39,8 +41,13 @@ struct rocks_space {
     unsigned hiding_for[ENGINE_FAMILIES];
     uint64_t flushes;              /* engine.flushes at the last call: a flush ends `hiding_for` */
     bool merging[ENGINE_FAMILIES]; /* merge_for_reads() waits for its flush */
-    /* when RocksDB compacts a family's level 0: at ROCKS_LEVEL0_FILES files, at a single one, or at no number */
-    _Atomic enum rocks_level0 { LEVEL0_NORMAL, LEVEL0_EAGER, LEVEL0_HELD } level0[ENGINE_FAMILIES];
+    /* when RocksDB compacts a family's level 0: at ROCKS_LEVEL0_FILES or ROCKS_LATE_FILES, at one file, or never */
+    _Atomic enum rocks_level0 {
+        LEVEL0_NORMAL,
+        LEVEL0_LATE,
+        LEVEL0_EAGER,
+        LEVEL0_HELD
+    } level0[ENGINE_FAMILIES];
     _Atomic uint64_t level_bytes[ENGINE_FAMILIES]; /* as in rocks_sizes; more while room is short */
     _Atomic unsigned scale;
     /* the sums of the files without statistics: guess_statistics() */

@@ -452,6 +452,8 @@ static void update_level_size(struct family *f)
     char text[24], memtable[24];
     uint64_t base = level_bytes(f, f->tree.base_level),
              next = engine->sizes.level * engine->space.scale;
+    if (engine->space.scale >= ROCKS_LATE_SCALE) /* this size also limits level 0 */
+        next = next * ROCKS_LATE_FILES / ROCKS_LEVEL0_FILES;
     if (f->tree.base_level == ROCKS_LEVELS - 1 && base > next)
         base = 0; /* with the normal size, level 0 goes to an empty level */
     if (lacking(engine, 2 * ANY_COMPACTION_BYTES + level_bytes(f, 0) + base) > 0)
@@ -476,17 +478,20 @@ static void update_level0(struct family *f)
                                          "level0_slowdown_writes_trigger",
                                          "level0_stop_writes_trigger" };
     static const char *const values[][3] = { [LEVEL0_NORMAL] = { "8", "48", "64" },
+                                             [LEVEL0_LATE] = { "12", "48", "64" },
                                              [LEVEL0_EAGER] = { "1", "1000", "1000" },
                                              [LEVEL0_HELD] = { "1000", "1000", "1000" } };
-    _Static_assert(ROCKS_LEVEL0_FILES == 8 && ROCKS_DELAY_FILES == 48 && ROCKS_STOP_FILES == 64 &&
-                       NEVER == 1000,
+    _Static_assert(ROCKS_LEVEL0_FILES == 8 && ROCKS_LATE_FILES == 12 && ROCKS_DELAY_FILES == 48 &&
+                       ROCKS_STOP_FILES == 64 && NEVER == 1000,
                    "as in `values`");
     uint64_t most = *f->automatic + level_bytes(f, 0) + level_bytes(f, f->tree.base_level);
     _Atomic enum rocks_level0 *now = &f->engine->space.level0[f->id];
+    enum rocks_level0 usual =
+        f->engine->space.scale >= ROCKS_LATE_SCALE ? LEVEL0_LATE : LEVEL0_NORMAL;
     enum rocks_level0 next = f->eager                       ? LEVEL0_EAGER
                              : lacking(f->engine, most) > 0 ? LEVEL0_HELD
-                                                            : LEVEL0_NORMAL;
-    if (next == LEVEL0_NORMAL)
+                                                            : usual;
+    if (next == usual)
         *f->automatic = most;
     if (*now == next)
         return;

@@ -813,7 +813,8 @@ TEST(memtables_and_levels_grow_with_the_store_within_memory_and_free_space)
     CHECK_EQ(db.engine->space.scale, 1);
     fill(&db, 9);
     run_seconds(&db, 1);
-    CHECK_EQ(db.engine->space.level_bytes[ENGINE_DEFAULT], 3 * (256 << 10));
+    CHECK_EQ(db.engine->space.level_bytes[ENGINE_DEFAULT], 3 * (384 << 10));
+    CHECK_EQ(db.engine->space.level0[ENGINE_DEFAULT], LEVEL0_LATE);
     fill(&db, 1); /* only the next memtable is larger */
     for (unsigned i = 0; i < 16; i++) {
         write_keys(&db, 1000 + 64 * i, 1064 + 64 * i, 1, LARGE);
