@@ -12,13 +12,14 @@ if ! rclone=$(command -v rclone); then
 fi
 
 # This rclone works on a folder, and its uploads wait while the file `down` exists. While `late` exists, the changes cannot be
-# listed after a backup's upload.
+# listed after a backup's upload. If `vanish` exists, the repository goes away at the second listing.
 mkdir -p "$tmp/bin" "$tmp/vault/shop"
 cat >"$tmp/bin/rclone" <<END
 #!/usr/bin/env bash
 while [[ -e $tmp/down && \$1 = rcat ]]; do touch "$tmp/waiting" && sleep 0.1; done
 [[ -e $tmp/late && \$1 = rcat && \$* = *.data* ]] && touch "$tmp/uploaded"
 while [[ -e $tmp/late && -e $tmp/uploaded && \$* = lsf*/changes* ]]; do touch "$tmp/waiting" && sleep 0.1; done
+[[ -e $tmp/vanish && \$1 = lsf ]] && ! mkdir "$tmp/vanish/listed" 2>/dev/null && mv -T "$tmp/vault/shop" "$tmp/away" && rm -r "$tmp/vanish"
 [ "\$1" != lsf ] || mkdir -p "$tmp/\${2#:s3:}"
 exec $rclone "\${@/#:s3:/$tmp/}"
 END
@@ -60,6 +61,15 @@ until_does "$f" kv put d 1
 start_follower --every 2s
 until_does has_reached "$(now)"
 restores 'a b c d'
+
+case_of 'a repository that vanishes while it starts has no gap'
+stop follower
+mkdir "$tmp/vanish"
+run 1 timeout 30 "$f" backup follow "$repo" --key "$tmp/keys/backup.key" && errs 'is no repository'
+rm -r "$tmp/vault/shop" && mv "$tmp/away" "$tmp/vault/shop"
+start_follower --every 2s
+until_does has_reached "$(now)"
+run 0 "$f" backup status && { [[ $out != *gap_from* ]] || failed "there is a gap: $out"; }
 
 case_of 'it waits for a node that is away'
 run 0 "$f" kv put e 1

@@ -236,6 +236,7 @@ local function resume(f, its_progress)
     continue_after(f, last)
     f.report.stamp = reported and reported <= last.to and reported or nil -- until the base is checked
   elseif record and reported then
+    contents.open(f.given.repository, f.given.key) -- fails if the whole repository has gone meanwhile, which is no gap
     f.report:open_gap(record.time_ms)
   end
 end

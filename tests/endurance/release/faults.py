@@ -55,6 +55,7 @@ class Faults:
             await self.site.until_healthy()
         await self.backup.process.stop(signal.SIGKILL)
         self.backup.follow(self.site.cleanup)
+        await self.backup.catch_up()
 
     async def crash_of_all(self) -> None:
         async with self.killed(*self.site.hosts):
