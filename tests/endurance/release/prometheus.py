@@ -5,6 +5,7 @@ import contextlib
 import fnmatch
 import json
 import os
+import re
 import urllib.request
 from collections.abc import Iterable
 from pathlib import Path
@@ -87,5 +88,5 @@ class Prometheus:
         try:
             await eventually(ask, (Failure,), ALERT_SECONDS)
         except Failure:
-            self.excused |= await self.unexcused(*states)
+            self.excused |= {re.sub("@.*", "@*", each) for each in await self.unexcused(*states)}
             raise
