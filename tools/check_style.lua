@@ -128,7 +128,7 @@ end
 -- For each function that takes a field number, the position of that argument:
 local field_arguments = {
   ['pb_put_[%w_]+'] = 2, ['pb_append_[%w_]+'] = 2, ['pb_[%w_]+_size'] = 1, ['client_message_u64'] = 2,
-  ['client_message_bytes'] = 2, ['node_put_status'] = 2, ['kv_put_result'] = 2, ['side_field'] = 2,
+  ['client_message_bytes'] = 2, ['node_put_status'] = 2, ['kv_put_result'] = 2, ['pb_last'] = 2,
 }
 local function check_field_numbers(file)
   local top = file.path:match('^%a+')

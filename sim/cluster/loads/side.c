@@ -56,15 +56,6 @@ void side_allow_watches(struct side_load *load)
 
 /* ---- Requests ------------------------------------------------------------------------------------------------ */
 
-struct pb_field side_field(struct bytes message, uint32_t number)
-{
-    struct pb_field f, found = { 0 };
-    while (pb_next(&message, &f))
-        if (f.number == number)
-            found = f;
-    return found;
-}
-
 bool side_is_refusal(err_t rc)
 {
     return rc != ERR_OK && rc != ERR_UNDETERMINED;
@@ -104,7 +95,7 @@ static void request_ended(struct net_ask *ask, err_t rc, struct bytes response)
     struct side_request *place = container_of(ask, struct side_request, ask), q = *place;
     struct message_status status = { .code = ERR_UNDETERMINED };
     if (rc == ERR_OK &&
-        !message_decode_status(side_field(response, PB_RESPONSE_STATUS).bytes, &status))
+        !message_decode_status(pb_last(response, PB_RESPONSE_STATUS).bytes, &status))
         side_fail(q.load, "a response of %s has no valid status", q.ask.address);
     sim_cluster_trace(q.load->cluster, "side", "%s %zu: method 0x%04x at %s -> %s",
                       side_kind_name(q.load->kind), q.item, q.ask.method, q.ask.address,

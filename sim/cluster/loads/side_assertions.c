@@ -84,15 +84,15 @@ static void note_listed(struct assertions *a, enum listing kind, struct bytes re
 static void appended(struct side_load *load, size_t index, err_t rc, struct bytes response)
 {
     struct assertions *a = assertions_of(load);
-    struct bytes result = side_field(response, PB_APPEND_ASSERTION_RESPONSE_RESULTS).bytes;
+    struct bytes result = pb_last(response, PB_APPEND_ASSERTION_RESPONSE_RESULTS).bytes;
     struct message_status status = { .code = rc };
     if (rc == ERR_OK &&
-        !message_decode_status(side_field(result, PB_ASSERTION_RESULT_STATUS).bytes, &status))
+        !message_decode_status(pb_last(result, PB_ASSERTION_RESULT_STATUS).bytes, &status))
         side_fail(load, "the result of assertion %zu is malformed", index);
     a->all[index].open -= side_is_refusal((err_t)status.code);
     if (status.code != ERR_OK)
         return;
-    note_stamp(a, index, side_field(result, PB_ASSERTION_RESULT_HLC).value);
+    note_stamp(a, index, pb_last(result, PB_ASSERTION_RESULT_HLC).value);
     load->checked++;
 }
 
@@ -137,16 +137,16 @@ static void queried(struct side_load *load, size_t subject, err_t rc, struct byt
 {
     struct assertions *a = assertions_of(load);
     struct pb_field f;
-    if (rc != ERR_OK || side_field(response, PB_QUERY_ASSERTIONS_RESPONSE_MISSING).bytes.len > 0)
+    if (rc != ERR_OK || pb_last(response, PB_QUERY_ASSERTIONS_RESPONSE_MISSING).bytes.len > 0)
         return;
-    bool more = side_field(response, PB_QUERY_ASSERTIONS_RESPONSE_MORE).value != 0;
+    bool more = pb_last(response, PB_QUERY_ASSERTIONS_RESPONSE_MORE).value != 0;
     for (struct bytes in = response; pb_next(&in, &f);)
         if (f.number == PB_QUERY_ASSERTIONS_RESPONSE_ASSERTIONS) {
-            uint64_t stamp = side_field(f.bytes, PB_STORED_ASSERTION_HLC).value;
+            uint64_t stamp = pb_last(f.bytes, PB_STORED_ASSERTION_HLC).value;
             if (has_passed(a, stamp))
                 side_fail(load, "a query shows the stamp %" PRIu64 " out of order", stamp);
             a->query.stamp = stamp;
-            note_listed(a, QUERY, side_field(f.bytes, PB_STORED_ASSERTION_RECORD).bytes, stamp);
+            note_listed(a, QUERY, pb_last(f.bytes, PB_STORED_ASSERTION_RECORD).bytes, stamp);
         }
     for (size_t i = 0; i < a->count; i++) {
         const struct statement *s = &a->all[i];
@@ -157,7 +157,7 @@ static void queried(struct side_load *load, size_t subject, err_t rc, struct byt
             side_fail(load, "a query lacks assertion %zu, which was stored before", i);
     }
     if (more)
-        request_page(a, subject, side_field(response, PB_QUERY_ASSERTIONS_RESPONSE_NEXT).bytes);
+        request_page(a, subject, pb_last(response, PB_QUERY_ASSERTIONS_RESPONSE_NEXT).bytes);
     else
         load->checked++;
 }

@@ -74,8 +74,8 @@ static void read_on(struct backups *b, struct bytes after)
     struct pb_field f;
     while (b->region == b->regions && pb_next(&b->later, &f))
         if (f.number == PB_BACKUP_BEGIN_RESPONSE_PARTS) {
-            b->store = side_field(f.bytes, PB_BACKUP_PART_STORE).value;
-            b->regions = side_field(f.bytes, PB_BACKUP_PART_REGIONS).value;
+            b->store = pb_last(f.bytes, PB_BACKUP_PART_STORE).value;
+            b->regions = pb_last(f.bytes, PB_BACKUP_PART_REGIONS).value;
             b->region = 0;
         }
     if (b->region == b->regions) {
@@ -92,13 +92,13 @@ static void read_on(struct backups *b, struct bytes after)
 static void was_read(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct backups *b = backups_of(load);
-    struct bytes next = side_field(response, PB_BACKUP_READ_RESPONSE_NEXT).bytes;
+    struct bytes next = pb_last(response, PB_BACKUP_READ_RESPONSE_NEXT).bytes;
     (void)item;
     if (rc != ERR_OK) {
         end(b);
         return;
     }
-    must_append(&b->backup.rows, side_field(response, PB_BACKUP_READ_RESPONSE_ROWS).bytes);
+    must_append(&b->backup.rows, pb_last(response, PB_BACKUP_READ_RESPONSE_ROWS).bytes);
     b->region += next.len == 0;
     read_on(b, next);
 }
@@ -109,8 +109,8 @@ static void begun(struct side_load *load, size_t item, err_t rc, struct bytes re
     (void)item;
     if (rc != ERR_OK)
         return;
-    b->id = side_field(response, PB_BACKUP_BEGIN_RESPONSE_ID).value;
-    b->backup.stamp = side_field(response, PB_BACKUP_BEGIN_RESPONSE_STAMP).value;
+    b->id = pb_last(response, PB_BACKUP_BEGIN_RESPONSE_ID).value;
+    b->backup.stamp = pb_last(response, PB_BACKUP_BEGIN_RESPONSE_STAMP).value;
     buf_clear(&b->backup.rows);
     buf_clear(&b->parts);
     must_append(&b->parts, response);

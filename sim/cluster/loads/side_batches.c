@@ -74,10 +74,10 @@ static void scanned(struct side_load *load, size_t group, err_t rc, struct bytes
         return;
     for (struct bytes in = response; pb_next(&in, &f);)
         if (f.number == PB_RAW_SCAN_RESPONSE_ROWS)
-            add_row(rows, side_field(f.bytes, PB_KEY_VALUE_VALUE).bytes);
-    if (side_field(response, PB_RAW_SCAN_RESPONSE_MORE).value != 0) {
+            add_row(rows, pb_last(f.bytes, PB_KEY_VALUE_VALUE).bytes);
+    if (pb_last(response, PB_RAW_SCAN_RESPONSE_MORE).value != 0) {
         b->has_pages[group] = true;
-        scan_from(load, group, side_field(response, PB_RAW_SCAN_RESPONSE_NEXT_KEY).bytes);
+        scan_from(load, group, pb_last(response, PB_RAW_SCAN_RESPONSE_NEXT_KEY).bytes);
         return;
     }
     if (b->has_pages[group] && (rows->differ || rows->count != keys_of(group)))
@@ -117,7 +117,7 @@ static void written(struct side_load *load, size_t number, err_t rc, struct byte
     unsigned done = 0;
     while (pb_next(&response, &f)) {
         if (f.number == PB_BATCH_RESPONSE_RESULTS &&
-            message_decode_status(side_field(f.bytes, PB_COMMAND_RESULT_STATUS).bytes, &status))
+            message_decode_status(pb_last(f.bytes, PB_COMMAND_RESULT_STATUS).bytes, &status))
             done += status.code == ERR_OK;
         /* the stamp of a clock that is far ahead would be refused by the other stores */
         if (f.number == PB_BATCH_RESPONSE_HLC && f.value > b->stamp &&

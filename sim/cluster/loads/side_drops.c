@@ -45,8 +45,8 @@ static struct drops *drops_of(struct side_load *load)
 static void found(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct drops *d = drops_of(load);
-    struct bytes ns = side_field(response, PB_GET_NAMESPACE_RESPONSE_NAMESPACE).bytes;
-    uint32_t id = (uint32_t)side_field(ns, PB_NAMESPACE_ID).value;
+    struct bytes ns = pb_last(response, PB_GET_NAMESPACE_RESPONSE_NAMESPACE).bytes;
+    uint32_t id = (uint32_t)pb_last(ns, PB_NAMESPACE_ID).value;
     (void)item;
     if (rc != ERR_OK)
         return;
@@ -57,7 +57,7 @@ static void found(struct side_load *load, size_t item, err_t rc, struct bytes re
     d->first = d->first != 0 ? d->first : id;
     d->gone = id - 1;
     d->id = id;
-    enum mode_kind kind = mode_parse(side_field(ns, PB_NAMESPACE_MODE).bytes).kind;
+    enum mode_kind kind = mode_parse(pb_last(ns, PB_NAMESPACE_MODE).bytes).kind;
     d->is_eventual = kind == MODE_EVENTUAL;
     d->has_assertions = kind == MODE_ASSERTION;
     d->drop_was_sent = false;
@@ -89,8 +89,8 @@ static void written(struct side_load *load, size_t bit, err_t rc, struct bytes r
 /* Only a stored assertion has a stamp. */
 static void appended(struct side_load *load, size_t bit, err_t rc, struct bytes response)
 {
-    if (side_field(side_field(response, PB_APPEND_ASSERTION_RESPONSE_RESULTS).bytes,
-                   PB_ASSERTION_RESULT_HLC)
+    if (pb_last(pb_last(response, PB_APPEND_ASSERTION_RESPONSE_RESULTS).bytes,
+                PB_ASSERTION_RESULT_HLC)
             .value != 0)
         written(load, bit, rc, response);
 }
@@ -100,8 +100,8 @@ static void scanned(struct side_load *load, size_t item, err_t rc, struct bytes 
 {
     struct drops *d = drops_of(load);
     bool must_show_all = !d->is_eventual && !d->drop_was_sent &&
-                         side_field(response, PB_RAW_SCAN_RESPONSE_MORE).value == 0 &&
-                         side_field(response, PB_QUERY_ASSERTIONS_RESPONSE_MISSING).bytes.len == 0;
+                         pb_last(response, PB_RAW_SCAN_RESPONSE_MORE).value == 0 &&
+                         pb_last(response, PB_QUERY_ASSERTIONS_RESPONSE_MISSING).bytes.len == 0;
     unsigned shown = 0;
     struct pb_field f;
     (void)item;
@@ -110,8 +110,8 @@ static void scanned(struct side_load *load, size_t item, err_t rc, struct bytes 
     while (pb_next(&response, &f)) {
         if (f.number != PB_RAW_SCAN_RESPONSE_ROWS)
             continue;
-        struct bytes key = side_field(f.bytes, PB_KEY_VALUE_KEY).bytes,
-                     value = side_field(f.bytes, PB_KEY_VALUE_VALUE).bytes;
+        struct bytes key = pb_last(f.bytes, PB_KEY_VALUE_KEY).bytes,
+                     value = pb_last(f.bytes, PB_KEY_VALUE_VALUE).bytes;
         struct assertion a;
         if (d->has_assertions && assertion_decode(key, &a) == ASSERTION_NONE) {
             key = a.predicate;

@@ -272,8 +272,8 @@ static void draw_range(struct edges *s, uint32_t ns, bool is_poll, struct buf *b
 static void answered(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct edges *s = container_of(load, struct edges, load);
-    const PbStatus *status = must_have(
-        PB_DECODE(Status, side_field(response, PB_RESPONSE_STATUS).bytes, &s->arena, NULL));
+    const PbStatus *status =
+        must_have(PB_DECODE(Status, pb_last(response, PB_RESPONSE_STATUS).bytes, &s->arena, NULL));
     const PbLimit *limit =
         status->detail_case == FLOTILLA__KV__STATUS__DETAIL_LIMIT ? status->limit : PB(Limit);
     bool is_named = s->limit != NULL && bytes_equal(from_pb(limit->name), BYTES(s->limit));

@@ -105,8 +105,8 @@ static void send(struct side_load *load, unsigned node, enum sim_client_kind kin
 /* Returns the value in a RawGetResponse; {0}: it has none. */
 static struct bytes value_in(struct bytes response)
 {
-    return side_field(response, PB_RAW_GET_RESPONSE_FOUND).value != 0
-               ? side_field(response, PB_RAW_GET_RESPONSE_VALUE).bytes
+    return pb_last(response, PB_RAW_GET_RESPONSE_FOUND).value != 0
+               ? pb_last(response, PB_RAW_GET_RESPONSE_VALUE).bytes
                : (struct bytes){ 0 };
 }
 
@@ -203,8 +203,8 @@ static void scan_on(struct eventual *v);
 static void was_scanned(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct eventual *v = eventual_of(load);
-    bool down = v->scan.down, more = side_field(response, PB_RAW_SCAN_RESPONSE_MORE).value != 0;
-    struct bytes next = side_field(response, PB_RAW_SCAN_RESPONSE_NEXT_KEY).bytes;
+    bool down = v->scan.down, more = pb_last(response, PB_RAW_SCAN_RESPONSE_MORE).value != 0;
+    struct bytes next = pb_last(response, PB_RAW_SCAN_RESPONSE_NEXT_KEY).bytes;
     struct pb_field f;
     (void)item;
     if (rc != ERR_OK)
@@ -221,9 +221,8 @@ static void was_scanned(struct side_load *load, size_t item, err_t rc, struct by
             (more && !keys_passed(down, text, next)))
             continue;
         bool found = has_row && f.number == PB_RAW_SCAN_RESPONSE_ROWS &&
-                     bytes_equal(side_field(f.bytes, PB_KEY_VALUE_KEY).bytes, text);
-        check_read(v, key,
-                   found ? side_field(f.bytes, PB_KEY_VALUE_VALUE).bytes : (struct bytes){ 0 },
+                     bytes_equal(pb_last(f.bytes, PB_KEY_VALUE_KEY).bytes, text);
+        check_read(v, key, found ? pb_last(f.bytes, PB_KEY_VALUE_VALUE).bytes : (struct bytes){ 0 },
                    /* maybe_forwarded */ (forwarded >> key & 1) != 0);
         has_row = found ? pb_next(&response, &f) : has_row;
     }
@@ -269,7 +268,7 @@ static void read_from(struct eventual *v, unsigned node, size_t key)
 static void written(struct side_load *load, size_t index, err_t rc, struct bytes response)
 {
     struct write *w = &eventual_of(load)->writes[index];
-    uint64_t stamp = side_field(response, PB_RAW_PUT_RESPONSE_HLC).value,
+    uint64_t stamp = pb_last(response, PB_RAW_PUT_RESPONSE_HLC).value,
              now_ms = env_wall(sim_cluster_client_env(load->cluster, 0)) / MS;
     char room[8];
     /* a write that has waited for a backup may have met an installation, and then was forwarded */

@@ -121,8 +121,6 @@ bool side_insist(struct side_load *load, void (*send)(struct side_load *load, si
 /* Pushes the procedures whose text is not NULL. It runs the cluster. */
 void side_push_app(struct side_load *load, const char *ns, const char *const *names,
                    const char *const *texts, size_t count);
-/* Returns the last field `number` of a message; {0}: it has none. */
-struct pb_field side_field(struct bytes message, uint32_t number);
 /* Returns what the clients, callers or watchers of SIDE_NS_TXN need. `sends` gets the load. */
 struct sim_txn_host side_txn_host(struct side_load *load,
                                   void (*sends)(void *load, size_t item, uint16_t method,

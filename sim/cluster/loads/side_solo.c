@@ -127,9 +127,9 @@ static const PbTxnReadResponse *page_of(struct solo *s, struct bytes response)
     uint32_t value = is_raw ? PB_RAW_GET_RESPONSE_VALUE : PB_CAS_GET_RESPONSE_VALUE;
     PbTxnRow *row =
         PB_NEW(&s->arena, TxnRow, .key = name_of(s, s->group, s->from),
-               .value = to_pb(side_field(response, value).bytes),
-               .version = is_raw ? 0 : side_field(response, PB_CAS_GET_RESPONSE_VERSION).value);
-    if (side_field(response, PB_CAS_GET_RESPONSE_FOUND).value)
+               .value = to_pb(pb_last(response, value).bytes),
+               .version = is_raw ? 0 : pb_last(response, PB_CAS_GET_RESPONSE_VERSION).value);
+    if (pb_last(response, PB_CAS_GET_RESPONSE_FOUND).value)
         PB_ADD(&s->arena, page, rows, row);
     return page;
 }
@@ -309,8 +309,8 @@ static bool write_rows(struct solo *s, const PbTxnResponse *r)
 static bool is_right_conflict(struct solo *s, struct bytes response)
 {
     const struct row *row = row_of(s, s->txn->writes[0]->key);
-    const PbStatus *status = must_have(
-        PB_DECODE(Status, side_field(response, PB_RESPONSE_STATUS).bytes, &s->arena, NULL));
+    const PbStatus *status =
+        must_have(PB_DECODE(Status, pb_last(response, PB_RESPONSE_STATUS).bytes, &s->arena, NULL));
     const PbConflict *c = status->conflict;
     return status->detail_case == FLOTILLA__KV__STATUS__DETAIL_CONFLICT &&
            c->absent == !row->live &&
@@ -326,7 +326,7 @@ static void written(struct side_load *load, size_t item, err_t rc, struct bytes 
         s->method == NET_TXN
             ? must_have(PB_DECODE(TxnResponse, response, &s->arena, NULL))
             : PB(TxnResponse, .version = s->method == NET_CAS || s->method == NET_CAS_DELETE
-                                             ? side_field(response, PB_CAS_RESPONSE_VERSION).value
+                                             ? pb_last(response, PB_CAS_RESPONSE_VERSION).value
                                              : 0);
     if (!side_is_passing(rc) && !is_right_result(s, rc, r->failed_check))
         side_fail(load, "write 0x%04x of generation %zu has the wrong result %s (check %u)",

@@ -35,9 +35,9 @@ struct waits {
 static void answered(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
     struct bytes text =
-        side_field(side_field(response, PB_RESPONSE_STATUS).bytes, PB_STATUS_MESSAGE).bytes;
+        pb_last(pb_last(response, PB_RESPONSE_STATUS).bytes, PB_STATUS_MESSAGE).bytes;
     container_of(load, struct waits, load)->answers[item] = (struct answer){
-        rc, sim_cluster_now(load->cluster), side_field(response, PB_WATCH_RESPONSE_MARK).value,
+        rc, sim_cluster_now(load->cluster), pb_last(response, PB_WATCH_RESPONSE_MARK).value,
         text.len > 0 && memmem(text.data, text.len, "waits for region ", 17) != NULL
     };
 }
