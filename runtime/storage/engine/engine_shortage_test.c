@@ -31,20 +31,26 @@ enum shortage {
     NO_DESCRIPTORS_TO_READ,
     NO_SPACE,
     NO_SPACE_AFTER_A_WAIT, /* meanwhile all memtables fill, and RocksDB stops writes */
-    NO_SPACE_TO_COMPACT
+    NO_SPACE_TO_COMPACT,
+    NO_SPACE_BUT_FOR_MANIFESTS /* a new manifest takes the last blocks, so CURRENT cannot name it */
 };
 static _Atomic int shortage;     /* enum shortage: what has run out now */
 static _Atomic unsigned refused; /* how many writes and opens were made to fail */
+
+static bool path_has(int fd, const char *text)
+{
+    char link[32], path[600] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    return readlink(link, path, sizeof path - 1) > 0 && strstr(path, text) != NULL;
+}
 
 /* Returns true if `fd` is a data file, and a compaction writes it. RocksDB runs compactions in threads named
  * "rocksdb:low", and flushes in others. */
 static bool is_written_by_compaction(int fd)
 {
-    char thread[16] = "", link[32], path[600] = "";
+    char thread[16] = "";
     prctl(PR_GET_NAME, thread);
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    return strcmp(thread, "rocksdb:low") == 0 && readlink(link, path, sizeof path - 1) > 0 &&
-           strstr(path, ".sst") != NULL;
+    return strcmp(thread, "rocksdb:low") == 0 && path_has(fd, ".sst");
 }
 
 /* Returns true and sets errno if a write to this file must fail now. */
@@ -54,7 +60,8 @@ static bool has_no_room(int fd)
     int current = atomic_load(&shortage);
     /* the values of enum shortage below NO_SPACE do not affect writes */
     if (current < NO_SPACE || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
-        (current == NO_SPACE_TO_COMPACT && !is_written_by_compaction(fd)))
+        (current == NO_SPACE_TO_COMPACT && !is_written_by_compaction(fd)) ||
+        (current == NO_SPACE_BUT_FOR_MANIFESTS && path_has(fd, "MANIFEST")))
         return false;
     if (atomic_fetch_add(&refused, 1) == 0 && current == NO_SPACE_AFTER_A_WAIT)
         sleep(1);
@@ -158,6 +165,37 @@ static uint64_t reopen(struct engine_subject *subject, struct engine **engine, u
     return last;
 }
 
+/* Replaces the environment's disk_free(): reports a full disk, although RocksDB can still write. */
+static err_t report_no_free_space(struct env *env, const char *path, uint64_t *available,
+                                  uint64_t *total, struct err *e)
+{
+    (void)env, (void)path, (void)e;
+    *available = 0;
+    *total = 1 << 30;
+    return ERR_OK;
+}
+
+/* The engine holds its compactions when the disk fills up, and RocksDB then appends to its manifest. That fails. The
+ * engine releases them under the shortage `next`, and RocksDB then writes a new manifest. */
+static void fill_disk_for_a_while(struct engine *engine, struct env *env, enum shortage next)
+{
+    struct engine_reclaim reclaim = { .disk_full = true };
+    struct err e = { 0 };
+    uint64_t durable = 0;
+    const struct env_ops *real = env->ops;
+    struct env_ops full = *real;
+    full.disk_free = report_no_free_space;
+    CHECK_OK(engine_rocks.flush(engine, &e), e);
+    env->ops = &full;
+    shortage = NO_SPACE;
+    engine_rocks.reclaim(engine, &reclaim);
+    CHECK(refused > 0);
+    CHECK_OK(engine_rocks.durable(engine, &durable, &e), e);
+    shortage = next;
+    env->ops = real;
+    engine_rocks.reclaim(engine, &reclaim);
+}
+
 /* Writes until a flush or a compaction fails for lack of space or descriptors. The engine must report that. Runs in a
  * process of its own: after such an error, rocks_close() leaves the database open until the process exits. */
 static int child(int kind, const char *dir)
@@ -168,6 +206,8 @@ static int child(int kind, const char *dir)
     subject.dir = dir;
     struct engine *engine = engine_contract_create(&subject);
     CHECK_OK(put_many(engine, &n, 100, &e), e);
+    if (kind == NO_SPACE_BUT_FOR_MANIFESTS)
+        fill_disk_for_a_while(engine, subject.env, kind);
     atomic_store(&shortage, kind);
     err_t rc = ERR_OK;
     while (rc == ERR_OK && (rc = put_many(engine, &n, 1, &e)) == ERR_OK)
@@ -219,6 +259,12 @@ TEST(a_write_that_waits_for_such_a_flush_fails_too)
 TEST(a_compaction_without_disk_space_fails_until_the_restart)
 {
     run_child_with(NO_SPACE_TO_COMPACT);
+}
+
+/* A failed flush makes RocksDB search for files to delete, and it then takes the new manifest for the valid one. */
+TEST(a_failed_flush_keeps_the_manifest_that_current_names)
+{
+    run_child_with(NO_SPACE_BUT_FOR_MANIFESTS);
 }
 
 TEST(a_flush_without_descriptors_fails_until_the_restart)
@@ -431,16 +477,6 @@ TEST(a_data_file_without_room_is_an_error)
     free(path);
 }
 
-/* Replaces the environment's disk_free(): reports a full disk, although RocksDB can still write. */
-static err_t report_no_free_space(struct env *env, const char *path, uint64_t *available,
-                                  uint64_t *total, struct err *e)
-{
-    (void)env, (void)path, (void)e;
-    *available = 0;
-    *total = 1 << 30;
-    return ERR_OK;
-}
-
 /* A flush that runs out of space would stop the database. So the engine checks the free space first. */
 TEST(no_flush_is_requested_without_disk_space)
 {
@@ -463,27 +499,14 @@ TEST(no_flush_is_requested_without_disk_space)
     subject_free(&subject);
 }
 
-/* The engine holds its compactions when the disk fills up, and RocksDB then appends to its manifest. */
 TEST(a_disk_that_others_fill_for_a_while_stops_no_idle_engine)
 {
     struct engine_subject subject = subject_new();
-    struct engine_reclaim reclaim = { .disk_full = true };
     struct err e = { 0 };
-    uint64_t n = 0, durable = 0;
-    const struct env_ops *real = subject.env->ops;
-    struct env_ops full = *real;
-    full.disk_free = report_no_free_space;
+    uint64_t n = 0;
     struct engine *engine = engine_contract_create(&subject);
     CHECK_OK(put_many(engine, &n, 5, &e), e);
-    CHECK_OK(engine_rocks.flush(engine, &e), e);
-    subject.env->ops = &full;
-    shortage = NO_SPACE;
-    engine_rocks.reclaim(engine, &reclaim);
-    CHECK(refused > 0);
-    CHECK_OK(engine_rocks.durable(engine, &durable, &e), e);
-    shortage = NO_SHORTAGE;
-    subject.env->ops = real;
-    engine_rocks.reclaim(engine, &reclaim);
+    fill_disk_for_a_while(engine, subject.env, NO_SHORTAGE);
     CHECK_OK(put_many(engine, &n, 5, &e), e);
     CHECK_OK(engine_rocks.flush(engine, &e), e);
     engine_rocks.close(engine);
