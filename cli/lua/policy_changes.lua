@@ -68,11 +68,12 @@ local function check_rules(polls, known)
 end
 
 --- Returns the revision in force if it is on trial. Only its guards tell that, if the PD leader runs release 0.6.
+---@param ask fun(verb: string): table?  cli.ask takes an error for "no trial"; cli.call ends the command
 ---@return kv.Revision?
-local function find_trial()
-  local revision = cli.ask 'policy.revision' or {}
+local function find_trial(ask)
+  local revision = ask 'policy.revision' or {}
   if revision.trial_ms and revision.is_on_trial == nil then
-    revision.is_on_trial = ((cli.ask 'policy.guards' or {})[1] or {}).left_ms ~= nil
+    revision.is_on_trial = ((ask 'policy.guards' or {})[1] or {}).left_ms ~= nil
   end
   return revision.is_on_trial and revision or nil
 end
@@ -82,7 +83,8 @@ end
 ---@param done string  as in "nothing was set"
 ---@param advice? string
 local function check_trial(given, done, advice)
-  local running = not given.trial and (given.strict_guards or cli.is_interactive()) and find_trial()
+  local ask = given.strict_guards and cli.call or cli.is_interactive() and cli.ask
+  local running = not given.trial and ask and find_trial(ask)
   if not running then return end
   advice = advice or 'add --trial 30m to let it go on'
   if given.strict_guards then
@@ -115,7 +117,7 @@ end
 ---@param arguments table
 ---@param is_waived? boolean  the user has asked for the change although it may have problems
 local function commit(given, verb, arguments, is_waived)
-  local known, ends_trial = find_failures(), verb ~= 'policy.rollback' and not given.trial and find_trial()
+  local known, ends_trial = find_failures(), verb ~= 'policy.rollback' and not given.trial and find_trial(cli.ask)
   local number, result = history.commit(POLICY, verb, arguments)
   if ends_trial then cli.warn('this has ended the trial of revision %d: no guard will undo that change', number - 1) end
   for _, id in ipairs(result.too_old) do cli.warn('gateway %s runs an earlier version, and loads it when you upgrade it', id) end
@@ -267,6 +269,7 @@ function changes.rollback(given)
   if given.folders then
     check_trial(given, 'rolled back', 'leave out --folders to undo what is on trial')
   elseif not to and old.baseline then
+    if given.strict_guards then check_trial(given, 'rolled back', 'add --baseline to undo all of it') end
     cli.warn('this restores revision %d, which never passed its trial; `flotilla policy rollback --to %d` restores the last accepted one',
       old.back, old.baseline)
   end

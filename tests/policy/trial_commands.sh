@@ -63,6 +63,8 @@ errs 'this has ended the trial of revision 6'
 
 case_of 'during a trial, a rollback undoes one change, and with --baseline all'
 for tolerance in 0.1 0.2; do run 0 "$f" policy set load.tolerance $tolerance --trial 30m; done
+run 1 "$f" policy rollback --strict-guards
+errs 'this would end the trial of revision 9, so nothing was rolled back: add --baseline'
 run 0 answer n "$f" policy rollback --no-preview
 says 'rollback to 8'
 for tolerance in 0.3 0.4; do run 0 "$f" policy set load.tolerance $tolerance --trial 30m; done
