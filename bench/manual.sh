@@ -12,6 +12,7 @@ measure() {
     env "$@" || status=1
 }
 
+measure bench/size.sh one rocksdb regions
 measure VALUES=128 SUSTAINED=2 SECONDS_EACH=2 bench/cluster.sh
 measure SECONDS_EACH=2 bench/applications.sh
 measure REPS=1 bench/procedures.sh hot
@@ -35,6 +36,5 @@ measure bench/go_client.sh
 measure bench/typescript_client.sh
 measure REPS=2 bench/leases.sh
 measure bench/damage.sh
-measure bench/size.sh one
 measure bench/size.sh three
 exit $status
