@@ -4,7 +4,7 @@
 #   bench/quotas.sh [rates] [weights]      default: both
 #
 # SECONDS_EACH (10): the time of each figure. RATE (300): the quota, in operations per second. FLOTILLA: another program,
-# with libflotilla in ../lib. LOADGEN: another load generator.
+# with libflotilla in ../lib. LOADGEN: another load generator. CALLERS (256): its callers in each namespace.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh

@@ -114,8 +114,9 @@ async def plain_per_s(operation: str, namespace: str) -> float:
            for row in json.loads(cluster.admin('namespace', 'list', '-o', 'json'))}
     loadgen = await asyncio.create_subprocess_exec(
         os.environ['LOADGEN'], '--endpoint', cluster.endpoints[0], '--op', operation, '--brief',
-        '--namespace', str(ids[namespace]), '--callers', '256', '--connections', '16', '--keys',
-        '1000', '--warm', str(WARM_SECONDS), '--seconds', str(SECONDS),
+        '--namespace', str(ids[namespace]), '--callers', os.environ.get('CALLERS', '256'),
+        '--connections', '16', '--keys', '1000',
+        '--warm', str(WARM_SECONDS), '--seconds', str(SECONDS),
         stdout=asyncio.subprocess.PIPE)
     output, _ = await loadgen.communicate()
     if loadgen.returncode != 0:
