@@ -2,7 +2,7 @@
  * unnoticed, because apply never reads in a hole:
  *
  *   a command that reads in a hole      is skipped, and all its keys become holes; so is a request of steps
- *   a skipped command                   has no deduplication record here, so its region gets a mark
+ *   a skipped command                   has no result in its deduplication record, so its region gets a mark
  *   a split, merge or recovery          passes on the mark, and a hole in the deduplication records
  *
  * The mark is a hole at the region's id in the family `raft_log`, which has no rows. */
@@ -172,6 +172,9 @@ bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_
         c->is_lost = skips_all || reads_in_hole(apply->guard, region, is_alone, &c->command);
         if (c->is_lost)
             visit_rows(&add, &c->command);
+        /* A write raises floors, and so decides whether later ones have expired, also outside the holes. */
+        c->keeps_record =
+            !skips_all && !is_alone && c->command.client_id != 0 && c->command.kind != COMMAND_APP;
         /* The record of a step decides on other keys too: its repeat may have them, or abort a batch of calls. */
         if (c->is_lost && needs_records(&c->command) &&
             (c->command.kind == COMMAND_APP || (c->command.kind == COMMAND_TXN && !is_alone)))

@@ -279,6 +279,40 @@ TEST(a_skipped_step_costs_the_keys_of_its_repeat_and_stops_no_store)
     fixture_free(&f);
 }
 
+/* Applies write `seq` of a client that has the results of all its writes below `answered`. */
+static void write_once(struct fixture *f, enum command_kind kind, const char *key, uint64_t seq,
+                       uint64_t answered)
+{
+    struct storage_apply *apply = storage_apply_new(f->store);
+    struct buf entry = { 0 };
+    uint32_t slot;
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 1, /* version */ 1), ERR_OK);
+    fixture_add(&entry, &(struct command){ .kind = kind,
+                                           .namespace_id = 1,
+                                           .key = BYTES(key),
+                                           .value = BYTES("new"),
+                                           .client_id = 9,
+                                           .seq = seq,
+                                           .answered = answered });
+    storage_entry_end(&entry, 1);
+    fixture_entry(f, 1, fixture_region_state(f, 1).applied + 1, buf_bytes(&entry), apply, &slot);
+    storage_apply_free(apply);
+    buf_free(&entry);
+}
+
+TEST(a_skipped_write_expires_earlier_ones_as_on_other_replicas)
+{
+    struct fixture f = filled(8);
+    damage(&f, ENGINE_CAS, KEY("d"), KEY("d\1"));
+    compact(&f);
+    restart(&f);
+    write_once(&f, COMMAND_CAS, "d", /* seq */ 5, /* answered */ 5);
+    write_once(&f, COMMAND_RAW_PUT, "a", /* seq */ 4, /* answered */ 4);
+    write_once(&f, COMMAND_RAW_PUT, "b", /* seq */ 6, /* answered */ 5);
+    CHECK_STR(marks(&f), "ancdefghij");
+    fixture_free(&f);
+}
+
 TEST(damage_that_a_salvage_meets_is_salvaged_too)
 {
     struct fixture f = filled(2);
