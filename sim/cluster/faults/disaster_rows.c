@@ -136,7 +136,7 @@ static void note_expiry(struct row *row, struct bytes key, struct bytes stored)
         !(row->versioned ? txn_row_decode(row->version, stored, &side.row)
                          : txn_side_decode(stored, &side)))
         return;
-    row->fate.may_expire = ns == SIDE_NS_REDIS && !side.row.live;
+    row->fate.may_expire = !side.row.live;
     if (side.row.lease.key.len > 0) {
         must_append(&row->lease, bytes_from(key.data, 4));
         must_append(&row->lease, side.row.lease.key);
