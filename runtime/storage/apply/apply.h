@@ -54,9 +54,8 @@ MUST_USE err_t apply_command(struct apply *apply, const struct command *command,
 struct command_with_result {
     struct command command;
     struct storage_result result;
-    bool is_new;       /* private: the command has no result from an earlier attempt */
-    bool is_lost;      /* it would read in a hole, and is not applied (apply_holes.c) */
-    bool keeps_record; /* even if it is lost, it gets a deduplication record, without a result */
+    bool is_new;  /* private: the command has no result from an earlier attempt */
+    bool is_lost; /* it would read in a hole, and is not applied (apply_holes.c) */
 };
 /* Like apply_command(), for the `count` commands of one request to `region`. An exactly-once write that the region has
  * applied before changes no row, and gets its recorded result. A recorded conflict includes the key's value only if the

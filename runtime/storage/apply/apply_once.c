@@ -47,10 +47,7 @@ static err_t apply_new(struct apply *apply, uint64_t region, struct command_with
         return apply_step_once(apply, region, c, hlc, e);
     if (c->command.kind == COMMAND_APP)
         return apply_app(apply, region, &c->command, e);
-    if (c->is_lost)
-        c->result = (struct storage_result){ .rc = ERR_UNDETERMINED };
-    else
-        rc = apply_command(apply, &c->command, hlc, &c->result, e);
+    rc = apply_command(apply, &c->command, hlc, &c->result, e);
     if (rc != ERR_OK || c->command.client_id == 0)
         return rc;
     return sessions_record(apply->sessions, region, &c->command, &c->result, apply->batch, e);
@@ -62,7 +59,7 @@ err_t apply_request(struct apply *apply, uint64_t region, struct command_with_re
     bool expired = false, blocked = false;
     err_t rc = ERR_OK;
     uint32_t lost = 0;
-    while (lost < count && commands[lost].is_lost && !commands[lost].keeps_record)
+    while (lost < count && commands[lost].is_lost)
         commands[lost++].result = (struct storage_result){ .rc = ERR_DATA_LOSS };
     if (lost == count)
         return ERR_OK;
@@ -82,7 +79,7 @@ err_t apply_request(struct apply *apply, uint64_t region, struct command_with_re
             commands[i].result = (struct storage_result){ .rc = ERR_SESSION_EXPIRED };
         else if (commands[i].is_new && blocked)
             commands[i].result = (struct storage_result){ .rc = ERR_KEY_LOCKED };
-        else if (commands[i].is_new && commands[i].is_lost && !commands[i].keeps_record)
+        else if (commands[i].is_new && commands[i].is_lost)
             commands[i].result = (struct storage_result){ .rc = ERR_DATA_LOSS };
         else if (commands[i].is_new)
             rc = apply_new(apply, region, &commands[i], hlc, e);

@@ -2,7 +2,8 @@
  * unnoticed, because apply never reads in a hole:
  *
  *   a command that reads in a hole      is skipped, and all its keys become holes; so is a request of steps
- *   a skipped command                   has no result in its deduplication record, so its region gets a mark
+ *   a skipped command                   gives its region a mark
+ *   a skipped exactly-once write        makes the region's deduplication records a hole, unless it has no other replica
  *   a split, merge or recovery          passes on the mark, and a hole in the deduplication records
  *
  * The mark is a hole at the region's id in the family `raft_log`, which has no rows. */
@@ -153,31 +154,27 @@ static bool reads_in_hole(struct guard *guard, uint64_t region, bool is_alone,
 bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_range *range,
                      bool is_alone, struct command_with_result *commands, uint32_t count)
 {
-    struct visit add = { .guard = apply->guard, .adds_holes = apply },
-                 records = { .guard = apply->guard };
-    bool meets_hole = false;
-    for (uint32_t i = 0; i < count && !meets_hole; i++)
-        meets_hole = reads_in_hole(apply->guard, region, is_alone, &commands[i].command);
+    struct visit add = { .guard = apply->guard, .adds_holes = apply };
+    bool meets_hole = false, skips_all = false;
+    for (struct command_with_result *c = commands; c < commands + count; c++) {
+        c->is_lost = reads_in_hole(apply->guard, region, is_alone, &c->command);
+        meets_hole = meets_hole || c->is_lost;
+        /* the steps of a request depend on each other, and all its commands on the deduplication records */
+        skips_all = skips_all || c->command.kind == COMMAND_TXN ||
+                    (c->is_lost && !is_alone && needs_records(&c->command));
+    }
     if (!meets_hole)
         return false;
     if (range != NULL &&
         guard_holes_bytes(apply->guard) > (is_alone ? HOLES_BYTES_ALONE : HOLES_BYTES_MAX))
         apply_plan_holes(apply->guard, range);
-    /* the steps of a request depend on each other, and all its commands on the deduplication records */
-    visit_region(&records, ENGINE_SESSIONS, region);
-    bool skips_all = records.rc != ERR_OK && !is_alone;
-    for (uint32_t i = 0; i < count; i++)
-        skips_all = skips_all || commands[i].command.kind == COMMAND_TXN;
     for (struct command_with_result *c = commands; c < commands + count; c++) {
-        c->is_lost = skips_all || reads_in_hole(apply->guard, region, is_alone, &c->command);
+        c->is_lost = c->is_lost || skips_all;
         if (c->is_lost)
             visit_rows(&add, &c->command);
-        /* A write raises floors, and so decides whether later ones have expired, also outside the holes. */
-        c->keeps_record =
-            !skips_all && !is_alone && c->command.client_id != 0 && c->command.kind != COMMAND_APP;
-        /* The record of a step decides on other keys too: its repeat may have them, or abort a batch of calls. */
-        if (c->is_lost && needs_records(&c->command) &&
-            (c->command.kind == COMMAND_APP || (c->command.kind == COMMAND_TXN && !is_alone)))
+        /* A record decides on other keys too, and no placeholder can stand in for the result: results form the runs
+         * (session.h), and so decide which later writes have expired. */
+        if (c->is_lost && !is_alone && needs_records(&c->command))
             visit_region(&add, ENGINE_SESSIONS, region);
     }
     visit_region(&add, ENGINE_RAFT_LOG, region);

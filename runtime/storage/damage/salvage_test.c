@@ -279,39 +279,197 @@ TEST(a_skipped_step_costs_the_keys_of_its_repeat_and_stops_no_store)
     fixture_free(&f);
 }
 
-/* Applies write `seq` of a client that has the results of all its writes below `answered`. */
-static void write_once(struct fixture *f, enum command_kind kind, const char *key, uint64_t seq,
-                       uint64_t answered)
+/* ---- Exactly-once writes ---- */
+
+/* Returns write `seq` of a client that has the results of all its writes below `answered`. `seq` 0: a write that is
+ * not exactly-once. */
+static struct command once(enum command_kind kind, struct bytes key, uint64_t seq,
+                           uint64_t answered)
+{
+    return (struct command){ .kind = kind,
+                             .namespace_id = 1,
+                             .key = key,
+                             .value = BYTES("new"),
+                             .client_id = seq != 0 ? 9 : 0,
+                             .seq = seq,
+                             .answered = answered };
+}
+#define CAS(key, seq, answered) once(COMMAND_CAS, BYTES(key), seq, answered)
+#define PUT(key, seq, answered) once(COMMAND_RAW_PUT, BYTES(key), seq, answered)
+
+/* Applies one request, and returns the code of its first result. */
+static err_t request(struct fixture *f, uint64_t region, const struct command *commands,
+                     uint16_t count)
 {
     struct storage_apply *apply = storage_apply_new(f->store);
     struct buf entry = { 0 };
     uint32_t slot;
     CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 1, /* version */ 1), ERR_OK);
-    fixture_add(&entry, &(struct command){ .kind = kind,
-                                           .namespace_id = 1,
-                                           .key = BYTES(key),
-                                           .value = BYTES("new"),
-                                           .client_id = 9,
-                                           .seq = seq,
-                                           .answered = answered });
-    storage_entry_end(&entry, 1);
-    fixture_entry(f, 1, fixture_region_state(f, 1).applied + 1, buf_bytes(&entry), apply, &slot);
+    for (uint16_t i = 0; i < count; i++) {
+        size_t header = entry.len;
+        fixture_add(&entry, &commands[i]);
+        entry.data[header + 1] = i > 0; /* `continues` */
+    }
+    storage_entry_end(&entry, count);
+    fixture_entry(f, region, fixture_region_state(f, region).applied + 1, buf_bytes(&entry), apply,
+                  &slot);
+    err_t rc = storage_apply_result(apply, slot, 0, NULL)->rc;
     storage_apply_free(apply);
     buf_free(&entry);
+    return rc;
 }
 
-TEST(a_skipped_write_expires_earlier_ones_as_on_other_replicas)
+static err_t write_once(struct fixture *f, struct command command)
+{
+    return request(f, 1, &command, 1);
+}
+
+/* Returns a replica that has lost the versioned keys that begin with "d". */
+static struct fixture lacking_d(void)
 {
     struct fixture f = filled(8);
-    damage(&f, ENGINE_CAS, KEY("d"), KEY("d\1"));
+    request(&f, 1, (struct command[]){ CAS("c", 0, 0), CAS("e", 0, 0) }, 2); /* bound the hole */
+    damage(&f, ENGINE_CAS, KEY("d"), KEY("e"));
     compact(&f);
     restart(&f);
-    write_once(&f, COMMAND_CAS, "d", /* seq */ 5, /* answered */ 5);
-    write_once(&f, COMMAND_RAW_PUT, "a", /* seq */ 4, /* answered */ 4);
-    write_once(&f, COMMAND_RAW_PUT, "b", /* seq */ 6, /* answered */ 5);
-    CHECK_STR(marks(&f), "ancdefghij");
+    return f;
+}
+
+/* Applies a log to an intact replica, which must then have these marks, and to a damaged one. */
+static void check_replicas_agree(void (*apply_log)(struct fixture *f), const char *expected)
+{
+    struct fixture intact = filled(8), damaged = lacking_d();
+    char found[11];
+    apply_log(&intact);
+    CHECK_STR(marks(&intact), expected);
+    apply_log(&damaged);
+    memcpy(found, marks(&damaged), sizeof found);
+    for (char *hole; (hole = strchr(found, '!')) != NULL;)
+        *hole = expected[hole - found];
+    CHECK_STR(found, expected);
+    fixture_free(&intact);
+    fixture_free(&damaged);
+}
+
+static void answer_expires_a_write(struct fixture *f)
+{
+    write_once(f, CAS("d", 5, 5));
+    write_once(f, PUT("a", 4, 4));
+    write_once(f, PUT("b", 6, 5));
+}
+
+TEST(a_skipped_write_may_have_expired_earlier_ones)
+{
+    check_replicas_agree(answer_expires_a_write, "ancdefghij");
+}
+
+/* Each delete has another result than the write before it. */
+static void too_many_runs_expire_a_write(struct fixture *f)
+{
+    for (uint64_t seq = 2; seq <= 2 + SESSION_RUNS_MAX; seq++)
+        write_once(f, once(seq % 2 ? COMMAND_CAS_DELETE : COMMAND_CAS, BYTES("d"), seq, 1));
+    write_once(f, PUT("a", 1, 1));
+}
+
+TEST(skipped_writes_may_have_filled_the_record)
+{
+    check_replicas_agree(too_many_runs_expire_a_write, "abcdefghij");
+}
+
+/* Each write creates a key, so all have the same result. */
+static void one_run_expires_no_write(struct fixture *f)
+{
+    for (uint64_t seq = 2; seq <= 2 + SESSION_RUNS_MAX; seq++) {
+        uint8_t key[] = { seq % 2 ? 'd' : 'x', (uint8_t)(seq / 2) };
+        write_once(f, once(COMMAND_CAS, bytes_from(key, sizeof key), seq, 1));
+    }
+    write_once(f, PUT("a", 1, 1));
+}
+
+TEST(skipped_writes_may_have_left_room_in_the_record)
+{
+    check_replicas_agree(one_run_expires_no_write, "nbcdefghij");
+}
+
+/* Write 1 is answered, but stays recorded as long as its run. So it does not expire the late request. */
+static void run_keeps_an_answered_write(struct fixture *f)
+{
+    write_once(f, CAS("x", 1, 1));
+    write_once(f, CAS("d", 2, 1));
+    write_once(f, PUT("b", 4, 2));
+    request(f, 1, (struct command[]){ CAS("x", 1, 1), PUT("a", 3, 1) }, 2);
+}
+
+TEST(a_skipped_write_may_have_kept_an_earlier_one_recorded)
+{
+    check_replicas_agree(run_keeps_an_answered_write, "nncdefghij");
+}
+
+static void request_meets_the_hole_midway(struct fixture *f)
+{
+    request(f, 1,
+            (struct command[]){ CAS("x", 1, 1), CAS("d", 2, 1), CAS("x", 3, 1), PUT("a", 2, 1) },
+            4);
+}
+
+TEST(a_request_that_loses_the_records_midway_stops_no_store)
+{
+    check_replicas_agree(request_meets_the_hole_midway, "abcdefghij");
+}
+
+TEST(lost_records_cost_only_the_keys_of_exactly_once_writes)
+{
+    struct fixture f = lacking_d();
+    struct command plain[] = { CAS("d", 0, 0), PUT("c", 0, 0) };
+    request(&f, 1, plain, 2);
+    write_once(&f, PUT("a", 1, 1));
+    write_once(&f, CAS("d", 2, 1));
+    write_once(&f, PUT("b", 3, 1));
+    plain[1].key = BYTES("e");
+    request(&f, 1, plain, 2);
+    CHECK_STR(marks(&f), "n!ndnfghij");
     fixture_free(&f);
 }
+
+TEST(the_retry_of_a_skipped_write_is_refused_until_the_loss_is_accepted)
+{
+    struct fixture f = lacking_d();
+    const struct command applied = CAS("x", 1, 1), skipped = CAS("d", 2, 1);
+    CHECK_EQ(write_once(&f, applied), ERR_OK);
+    write_once(&f, skipped);
+    restart(&f);
+    CHECK_EQ(storage_check_command(f.store, 1, &skipped, NULL), ERR_DATA_LOSS);
+    storage_accept_loss(f.store, &all_keys);
+    CHECK_EQ(storage_save_holes(f.store, NULL), ERR_OK);
+    for (int i = 0; i < 2; i++) { /* a write that is applied again ends in a conflict */
+        CHECK_EQ(write_once(&f, applied), ERR_OK);
+        CHECK_EQ(write_once(&f, skipped), ERR_OK);
+        restart(&f);
+    }
+    fixture_free(&f);
+}
+
+TEST(the_retry_of_a_skipped_write_gets_its_first_result_after_healing)
+{
+    struct fixture intact = filled(8), f = lacking_d();
+    struct storage_export *export;
+    struct buf chunk = { 0 };
+    bool end;
+    CHECK_EQ(write_once(&intact, CAS("d", 1, 1)), ERR_OK);
+    write_once(&f, CAS("d", 1, 1));
+    CHECK_EQ(storage_export_open(intact.store, &all_keys, &export, NULL), ERR_OK);
+    CHECK(storage_export_next(export, 1 << 20, &chunk, &end, NULL) == ERR_OK && end);
+    storage_export_close(export);
+    CHECK_EQ(storage_delete_range(f.store, &all_keys, NULL), ERR_OK);
+    CHECK_EQ(storage_import(f.store, &all_keys, buf_bytes(&chunk), NULL), ERR_OK);
+    CHECK_EQ(storage_loss(f.store, &all_keys, NULL), STORAGE_WHOLE);
+    CHECK_EQ(write_once(&f, CAS("d", 1, 1)), ERR_OK);
+    buf_free(&chunk);
+    fixture_free(&intact);
+    fixture_free(&f);
+}
+
+/* ---- Salvages ---- */
 
 TEST(damage_that_a_salvage_meets_is_salvaged_too)
 {
