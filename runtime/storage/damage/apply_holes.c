@@ -4,7 +4,7 @@
  *   a command that reads in a hole      is skipped, and all its keys become holes; so is a request of steps
  *   a skipped command                   gives its region a mark
  *   a skipped exactly-once write        makes the region's deduplication records a hole, unless it has no other replica
- *   a split, merge or recovery          passes on the mark, and a hole in the deduplication records
+ *   a split, merge or recovery          passes on the mark, and a hole in the records with the rows that are left in it
  *
  * The mark is a hole at the region's id in the family `raft_log`, which has no rows. */
 #include "apply/apply_int.h"
@@ -190,22 +190,22 @@ void apply_forget_holes_at(struct apply *apply, uint64_t region)
     guard_remove_holes(apply->guard, &part);
 }
 
-/* Gives a hole at its id in this family to both regions, if one of them has it. Returns true then. */
-static bool share_hole(struct apply *apply, enum engine_family family, uint64_t a, uint64_t b)
+/* Gives a hole at its id in this family to both regions, if one of them has it. */
+static void share_hole(struct apply *apply, enum engine_family family, uint64_t a, uint64_t b)
 {
     struct visit v = { .guard = apply->guard };
     visit_region(&v, family, a);
     visit_region(&v, family, b);
     if (v.rc == ERR_OK)
-        return false;
+        return;
     v.adds_holes = apply;
     visit_region(&v, family, a);
     visit_region(&v, family, b);
-    return true;
 }
 
 bool apply_share_holes(struct apply *apply, uint64_t region, uint64_t right)
 {
-    (void)share_hole(apply, ENGINE_RAFT_LOG, region, right);
-    return share_hole(apply, ENGINE_SESSIONS, region, right);
+    share_hole(apply, ENGINE_RAFT_LOG, region, right);
+    share_hole(apply, ENGINE_SESSIONS, region, right);
+    return false;
 }

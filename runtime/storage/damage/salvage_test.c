@@ -469,6 +469,39 @@ TEST(the_retry_of_a_skipped_write_gets_its_first_result_after_healing)
     fixture_free(&f);
 }
 
+/* Applies an entry of region 1 that splits off region 7, or merges it. */
+static void split_or_merge(struct fixture *f, void (*change)(struct storage_apply *, uint64_t))
+{
+    struct storage_apply *apply = storage_apply_new(f->store);
+    struct raft_ent ent = { .term = 1,
+                            .index = fixture_region_state(f, 1).applied + 1,
+                            .type = RAFT_ENT_NORMAL };
+    struct raft_hs hs = { .term = 1, .vote = 1, .commit = ent.index };
+    uint32_t slot;
+    CHECK_EQ(fixture_append(f, 1, hs, &ent, 1, NULL), ERR_OK);
+    CHECK_EQ(storage_apply_entry(apply, 1, &ent, /* version */ 1, &slot), ERR_OK);
+    change(apply, 7);
+    CHECK_EQ(storage_apply_run(f->store, apply, NULL), ERR_OK);
+    storage_apply_free(apply);
+}
+
+TEST(a_split_or_merge_passes_on_the_records_that_a_hole_has_left)
+{
+    for (int merges = 0; merges <= 1; merges++) {
+        struct fixture f = lacking_d();
+        const struct command applied = CAS("x", 1, 1), skipped = CAS("d", 2, 1);
+        uint64_t from = merges ? 7 : 1, heir = merges ? 1 : 7;
+        struct storage_range keys = { .end_unbounded = true, .region = heir };
+        CHECK_EQ(request(&f, from, &applied, 1), ERR_OK);
+        request(&f, from, &skipped, 1);
+        split_or_merge(&f, merges ? storage_apply_merge : storage_apply_split);
+        CHECK_EQ(storage_check_command(f.store, heir, &applied, NULL), ERR_DATA_LOSS);
+        storage_accept_loss(f.store, &keys);
+        CHECK_EQ(request(&f, heir, &applied, 1), ERR_OK); /* a second time it would conflict */
+        fixture_free(&f);
+    }
+}
+
 /* ---- Salvages ---- */
 
 TEST(damage_that_a_salvage_meets_is_salvaged_too)
