@@ -142,9 +142,9 @@ bool apply_skip_lost(struct apply *apply, uint64_t region, const struct storage_
                      bool is_alone, struct command_with_result *commands, uint32_t count);
 /* For the right half of a split. A hole may reach over ids that no region had yet, where nothing was lost. */
 void apply_forget_holes_at(struct apply *apply, uint64_t region);
-/* For a split or merge. Returns false: the caller copies the deduplication records and apps even out of a hole, because
- * they count again after an accepted loss. */
-bool apply_share_holes(struct apply *apply, uint64_t region, uint64_t right);
+/* For a split or merge. The deduplication records and apps are copied even out of a hole, because they count again
+ * after an accepted loss. */
+void apply_share_holes(struct apply *apply, uint64_t region, uint64_t right);
 
 /* apps.c, which also has apply_split() and apply_merge(). In one batch these must not follow a COMMAND_APP of
  * their regions. */

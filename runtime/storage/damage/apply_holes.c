@@ -203,9 +203,8 @@ static void share_hole(struct apply *apply, enum engine_family family, uint64_t 
     visit_region(&v, family, b);
 }
 
-bool apply_share_holes(struct apply *apply, uint64_t region, uint64_t right)
+void apply_share_holes(struct apply *apply, uint64_t region, uint64_t right)
 {
     share_hole(apply, ENGINE_RAFT_LOG, region, right);
     share_hole(apply, ENGINE_SESSIONS, region, right);
-    return false;
 }

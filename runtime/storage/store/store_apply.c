@@ -367,8 +367,7 @@ static err_t copy_or_merge_sessions(struct apply *apply, const struct item *item
 {
     if (!item->merges)
         apply_forget_holes_at(apply, item->right);
-    if (apply_share_holes(apply, item->region, item->right))
-        return ERR_OK;
+    apply_share_holes(apply, item->region, item->right);
     return item->merges ? apply_merge(apply, item->region, item->right, e)
                         : apply_split(apply, item->region, item->right, item->split_key, e);
 }
@@ -480,9 +479,10 @@ static err_t apply_batch(struct storage *store, struct storage_apply *apply, str
         if (snap->lacks_changes)
             note_missing_changes(store, &snap->keys, snap->state.hlc);
         rc = apply_snapshot(store->apply, snap->region, &snap->state, e);
-        if (rc == ERR_OK && snap->from != 0 &&
-            !apply_share_holes(store->apply, snap->from, snap->region))
+        if (rc == ERR_OK && snap->from != 0) {
+            apply_share_holes(store->apply, snap->from, snap->region);
             rc = apply_split(store->apply, snap->from, snap->region, /* key */ BYTES(""), e);
+        }
     }
     for (uint32_t i = 0; i < apply->meta_count && rc == ERR_OK; i++) {
         const struct meta *meta = &apply->metas[i];
