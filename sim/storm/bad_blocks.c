@@ -38,11 +38,23 @@ static enum engine_family draw_family(struct storm *s)
     return (enum engine_family)storm_random(s, 0, ENGINE_FAMILIES - 1);
 }
 
+/* A store that loses the states of its regions needs their copy, which a shortage may take from it for a while
+ * (docs/internals/decisions/0019-damage-becomes-a-hole.md). */
+static bool has_saved_metas(struct storm_machine *m)
+{
+    uint64_t size;
+    bool is_dir;
+    return m->shortage_until == 0 &&
+           env_stat(m->env, "/store/REGIONS", &is_dir, &size, NULL) == ERR_OK;
+}
+
 static void add_bad_block(struct storm_machine *m)
 {
     struct storm *s = m->storm;
     uint8_t room[2][16];
     enum engine_family family = draw_family(s);
+    if (family == ENGINE_RAFT_STATE && !has_saved_metas(m))
+        family = ENGINE_DEFAULT;
     struct bytes start = draw_bound(s, family, room[0]), end = draw_bound(s, family, room[1]);
     if (bytes_compare(start, end) >= 0)
         *(storm_chance(s, 50 * PERCENT) ? &start : &end) = (struct bytes){ 0 };
@@ -58,10 +70,7 @@ static void ruin_engine(struct storm_machine *m)
 {
     static const char path[] = "/store/db/CURRENT";
     struct storm *s = m->storm;
-    uint64_t size = 0;
-    bool is_dir;
-    if (m->shortage_until != 0 || m->io_errors_until != 0 ||
-        env_stat(m->env, "/store/REGIONS", &is_dir, &size, NULL) != ERR_OK)
+    if (m->io_errors_until != 0 || !has_saved_metas(m))
         return;
     storm_fault_crash(m, /* down_ns */ 0);
     storm_trace(s, "fault", "s%u has lost its engine", (unsigned)m->id);
