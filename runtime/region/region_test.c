@@ -590,6 +590,26 @@ static struct machine *machine_with_changes_and_no_room(enum sim_fault fault)
     return m;
 }
 
+TEST(changes_are_held_for_a_chain_that_has_not_registered_yet)
+{
+    struct machine *m = machine_new(14);
+    m->config.changes_buffer_bytes = 100;
+    machine_stop(m);
+    machine_start(m);
+    region_change_log_keep(m->regions);
+    struct buf notes = { 0 };
+    uint64_t start = region_hlc_certain(m->regions);
+    region_change_log_hold(m->regions, start);
+    for (int i = 0; i < 50; i++)
+        CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
+    sim_world_run_for(m->world, 5 * SECOND);
+    CHECK(storage_changes_notes(m->store, start, &notes) <= start); /* the floor */
+    sim_world_run_for(m->world, 10 * SECOND);
+    CHECK(storage_changes_notes(m->store, start, &notes) > start);
+    buf_free(&notes);
+    machine_free(m);
+}
+
 TEST(log_waits_for_the_space_of_changes_and_refuses_no_write)
 {
     struct machine *m = machine_with_changes_and_no_room(SIM_FAULT_INODE);

@@ -8,6 +8,7 @@
 
 #define KEEP_NS    (3600 * SECOND)
 #define RETIRED_NS (60 * SECOND) /* a process that has not registered asks again sooner */
+#define HOLD_NS    (10 * SECOND) /* a repository registers, and a heartbeat brings that, sooner */
 #define WARNING_NS (60 * SECOND)
 enum { DISK_SHARE = 10 };                        /* the default limit is the disk divided by this */
 #define UNKNOWN_SHARE_BYTES (UINT64_C(16) << 30) /* if the disk does not report its size */
@@ -40,10 +41,12 @@ static void set_policy(struct region_store *rs)
     const struct region_change_log *log = &rs->change_log;
     uint64_t bytes_max =
         rs->config.changes_disk_bytes != 0 ? rs->config.changes_disk_bytes : log->share_bytes;
+    uint64_t saved = u64_min(log->keep_after != 0 ? log->keep_after : UINT64_MAX,
+                             env_now(rs->env) < log->held_until ? log->held_after : UINT64_MAX);
     storage_changes_set_policy(rs->store,
                                &(struct storage_changes_policy){
                                    .is_on = log->keep_after != 0 || env_now(rs->env) < log->until,
-                                   .saved = log->keep_after != 0 ? log->keep_after : UINT64_MAX,
+                                   .saved = saved,
                                    .buffer_bytes = rs->config.changes_buffer_bytes,
                                    .bytes_max = bytes_max,
                                    .room_bytes = log->room_bytes,
@@ -77,6 +80,18 @@ void region_change_log_keep_after(struct region_store *rs, uint64_t stamp)
     log->keep_after = stamp;
     set_policy(rs);
     region_change_log_sync(rs);
+}
+
+uint64_t region_change_log_kept_after(const struct region_store *rs)
+{
+    return rs->change_log.keep_after;
+}
+
+void region_change_log_hold(struct region_store *rs, uint64_t stamp)
+{
+    rs->change_log.held_after = stamp;
+    rs->change_log.held_until = env_now(rs->env) + HOLD_NS;
+    set_policy(rs);
 }
 
 void region_change_log_tick(struct region_store *rs, uint64_t room_bytes)

@@ -11,6 +11,9 @@
 void region_change_log_keep(struct region_store *rs);
 /* Keeps the changes above this stamp for the registered repositories. 0: there is none. */
 void region_change_log_keep_after(struct region_store *rs, uint64_t stamp);
+uint64_t region_change_log_kept_after(const struct region_store *rs);
+/* Keeps the changes above this stamp for a few seconds. A store learns of a new chain only with a later heartbeat. */
+void region_change_log_hold(struct region_store *rs, uint64_t stamp);
 
 /* What the store has of the changes of some keys between two stamps. The numbers are sent. */
 enum region_changes_state {
@@ -41,6 +44,7 @@ struct region_change_log {
     uint64_t room_bytes;  /* as in struct storage_changes_policy */
     uint64_t share_bytes; /* the default limit. Both are UINT64_MAX until the disk is measured */
     uint64_t dropped_bytes, next_warning; /* as of the last warning; env_now() */
+    uint64_t held_after, held_until;      /* region_change_log_hold(); env_now() */
     struct env_job job;
     bool is_syncing;
 };

@@ -140,7 +140,6 @@ struct storage_changes_stats storage_changes_stats(struct storage *store)
     struct storage_changes_stats stats = {
         .is_on = c->policy.is_on,
         .is_durable = is_durable(store),
-        .saved = c->policy.saved,
         .waiting_bytes = c->end - offset_above(c, c->policy.saved),
         .limit_bytes = limit(store),
         .dropped_bytes = c->dropped_bytes,

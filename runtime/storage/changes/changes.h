@@ -32,7 +32,6 @@ uint64_t storage_working_bytes(const struct storage *store);
 struct storage_changes_stats {
     bool is_on;
     bool is_durable;        /* false: a restart would lose the new changes */
-    uint64_t saved;         /* as in the policy */
     uint64_t waiting_bytes; /* of the changes that a repository waits for */
     uint64_t limit_bytes;   /* at which they are dropped */
     uint64_t dropped_bytes; /* of such changes, since the start */

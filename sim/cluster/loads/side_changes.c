@@ -323,11 +323,13 @@ static bool may_have_gap(struct changes *c)
     return may;
 }
 
-static bool keeps_for_repository(struct changes *c, struct storage *store)
+static bool keeps_for_repository(struct changes *c, struct node *node)
 {
     struct buf notes = { 0 };
-    bool keeps = store != NULL && storage_changes_stats(store).saved <= c->reach &&
-                 storage_changes_notes(store, c->reach, &notes) <= c->reach && notes.len == 0;
+    uint64_t after = node != NULL ? region_change_log_kept_after(node_regions(node)) : 0;
+    bool keeps = after != 0 && after <= c->reach &&
+                 storage_changes_notes(node_storage(node), c->reach, &notes) <= c->reach &&
+                 notes.len == 0;
     buf_free(&notes);
     return keeps;
 }
@@ -357,7 +359,7 @@ static void report_progress(struct changes *c)
     if (c->is_unregistered || !tell_pd(c, "backup.progress", OWN_REPOSITORY, c->reach))
         return;
     for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++)
-        keeping += keeps_for_repository(c, store_of(c, i));
+        keeping += keeps_for_repository(c, sim_cluster_node(cluster, i));
     if (keeping == sim_cluster_config(cluster)->nodes && !c->is_protected) {
         sim_cluster_trace(cluster, "changes", "no gap may follow %" PRIu64, c->reach);
         c->is_protected = true;
