@@ -8,9 +8,10 @@
 typescript_build
 
 declare -A running=()
-# start NAME COMMAND...: runs the command in the background, with its output in $tmp/NAME.out
+# start NAME COMMAND...: runs the command in the background, with its output in $tmp/NAME.out. Without --foreground,
+# timeout would pass on each signal twice.
 start() {
-    timeout 600 "${@:2}" >"$tmp/$1.out" 2>&1 &
+    timeout --foreground 600 "${@:2}" >"$tmp/$1.out" 2>&1 &
     running[$1]=$!
 }
 # ends NAME: waits for such a command, and checks that it has succeeded
