@@ -114,7 +114,8 @@ if mount -t tmpfs -o size=400m tmpfs "$tmp/small" 2>/dev/null; then
     # The load fits at any speed. Then another file leaves 12 MiB of the reserve of 20, which the changes can make up for.
     fill() { fallocate -l $(($(df -B1 --output=avail "$tmp/small" | tail -1) - (12 << 20))) "$tmp/small/filler"; }
     small=${small/ballast/disk_reserve_percent = 5, ballast}
-    begin small 1 "backup = { buffer_bytes = '1MiB', disk_bytes = '1GiB' },"
+    # Syncs cost nothing here, and each takes a block of the log: without pauses the writer would use 12 MiB in 0.1 s.
+    chain_pause_ms=2 begin small 1 "backup = { buffer_bytes = '1MiB', disk_bytes = '1GiB' },"
     stop follower
     load 24
     until_does exceeds changes_waiting_bytes 24000000

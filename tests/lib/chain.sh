@@ -2,7 +2,8 @@
 # writes a chain: the numbers 1, 2, 3, ... in several regions, each after the one before was acknowledged. So at any
 # moment the cluster has the numbers 1 to N, without a hole. Source this file after lib.sh.
 #
-#   chain_start                     creates the namespace `chain` with eight regions, and starts the writer
+#   chain_start                     creates the namespace `chain` with eight regions, and starts the writer. That
+#                                   pauses for $chain_pause_ms after each write, if it is set
 #   chain_split KEY                 splits a region of the chain, at an odd key from 01 to 15
 #   chain_backup FILE COMMAND...    starts a backup, pauses it before it has any rows, runs the command, and lets the
 #                                   backup finish. Sets $chain_before to the last number written before the backup began
@@ -39,7 +40,7 @@ chain_start() {
     chain_until 'there is a namespace for the chain' "$flotilla" namespace create chain
     for key in 02 04 06 08 10 12 14; do chain_split $key; done
     FLOTILLA_LIBRARY=${FLOTILLA_LIBRARY:-$(dirname "$flotilla")/../lib/libflotilla.so} \
-        luajit "$(dirname "${BASH_SOURCE[0]}")/chain-writer.lua" "$FLOTILLA_ENDPOINT" &
+        luajit "$(dirname "${BASH_SOURCE[0]}")/chain-writer.lua" "$FLOTILLA_ENDPOINT" ${chain_pause_ms:+"$chain_pause_ms"} &
     chain_writer=$!
     chain_grow
 }
