@@ -21,7 +21,7 @@ enum { KEYS = 16, KEY_BYTES = 4 + 4, REPLICAS_MAX = 512, WRITES_MAX = 1 << 16, W
 struct fate {
     bool has_replica; /* when the first plan was shown */
     bool may_be_lost;
-    bool may_expire; /* it is a tombstone, or its lease may be lost or may expire */
+    bool may_expire; /* it is due, or its lease may be lost or may expire */
 };
 
 struct row {
@@ -29,6 +29,7 @@ struct row {
     bool versioned;
     uint64_t version;
     struct digest value; /* all 0: a tombstone */
+    uint64_t due;        /* from this stamp on, a row without a value may vanish */
     struct fate fate;
 };
 struct rows {
@@ -128,7 +129,8 @@ struct row_reader {
     struct rows *rows;
 };
 
-static void note_expiry(struct row *row, struct bytes key, struct bytes stored)
+static void note_expiry(struct storage *system, struct row *row, struct bytes key,
+                        struct bytes stored)
 {
     struct txn_side side;
     uint32_t ns = load_u32_be(key.data);
@@ -136,7 +138,10 @@ static void note_expiry(struct row *row, struct bytes key, struct bytes stored)
         !(row->versioned ? txn_row_decode(row->version, stored, &side.row)
                          : txn_side_decode(stored, &side)))
         return;
-    row->fate.may_expire = !side.row.live;
+    if (!side.row.live && side.row.timer.id != 0)
+        row->due = side.row.timer.due;
+    else if (!side.row.live)
+        row->due = txn_row_due(&side.row, storage_namespace_by_id(system, ns)->mode.retention_s);
     if (side.row.lease.key.len > 0) {
         must_append(&row->lease, bytes_from(key.data, 4));
         must_append(&row->lease, side.row.lease.key);
@@ -146,11 +151,11 @@ static void note_expiry(struct row *row, struct bytes key, struct bytes stored)
 static void add_row(struct row_reader *reader, struct bytes key, bool versioned)
 {
     struct rows *rows = reader->rows;
-    struct row row = { .versioned = versioned };
+    struct row row = { .versioned = versioned, .due = UINT64_MAX };
     struct buf value = { 0 };
     if (read_row(reader->store, key, versioned, &row.version, &value))
         row.value = digest_of(buf_bytes(&value));
-    note_expiry(&row, key, buf_bytes(&value));
+    note_expiry(reader->system, &row, key, buf_bytes(&value));
     buf_free(&value);
     rows->items = must_realloc(rows->items, (rows->count + 1) * sizeof row);
     must_append(&row.key, key);
@@ -461,6 +466,16 @@ static bool may_be_filled_again(const struct row *old, const struct row *now)
            (ns == SIDE_NS_EVENTUAL || (is_of_libraries && now->version > old->version));
 }
 
+static void expire_tombstones(struct disaster_rows *d)
+{
+    uint64_t now = 0;
+    for (unsigned i = 0; i < sim_cluster_config(d->c)->nodes; i++)
+        if (sim_cluster_is_up(d->c, i))
+            raise_to(&now, region_hlc(node_regions(sim_cluster_node(d->c, i))));
+    for (struct row *row = d->old.items; row < d->old.items + d->old.count; row++)
+        row->fate.may_expire |= row->due <= now;
+}
+
 static err_t compare_rows(const struct rows *old, const struct rows *now, struct err *e)
 {
     for (size_t i = 0, k = 0; i < old->count || k < now->count; i++) {
@@ -507,6 +522,7 @@ err_t disaster_rows_check(struct disaster_rows *d, struct err *e)
     if (all == NULL)
         return err_set(e, ERR_UNAVAILABLE, "a key has no region with a leader, or two");
     read_rows(all, &now);
+    expire_tombstones(d);
     err_t rc = compare_rows(&d->old, &now, e);
     for (unsigned key = 0; rc == ERR_OK && key < KEYS; key++) {
         const struct writer *w = &d->writers[key];
