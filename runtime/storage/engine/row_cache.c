@@ -6,12 +6,14 @@
 #include "base/codec.h"
 #include "base/map.h"
 #include "base/must.h"
+#include "base/prefetch.h"
 
 enum {
     WAYS = 8,             /* the slots in which a row may be */
     BYTES_PER_SLOT = 160, /* so the table takes a tenth of the memory */
     SAMPLE = 17, /* a full cache takes one of this many misses; odd, because a get may miss twice */
     STRIPES = 1024,
+    PREFETCH_BYTES = 256,
 };
 
 struct row {
@@ -159,6 +161,8 @@ bool row_cache_find(struct row_cache *cache, struct row_cache_lookup *lookup, st
 {
     env_lock_enter(cache->lock);
     struct slot *s = slot_with(cache, lookup->hash);
+    if (s != NULL) /* else the miss of the value would begin only after that of the row's header */
+        prefetch(s->row, PREFETCH_BYTES);
     if (s != NULL && s->row->era != cache->era)
         drop(cache, s);
     struct row *row = s != NULL ? s->row : NULL;
