@@ -12,7 +12,8 @@ void region_change_log_keep(struct region_store *rs);
 /* Keeps the changes above this stamp for the registered repositories. 0: there is none. */
 void region_change_log_keep_after(struct region_store *rs, uint64_t stamp);
 uint64_t region_change_log_kept_after(const struct region_store *rs);
-/* Keeps the changes above this stamp for a few seconds. A store learns of a new chain only with a later heartbeat. */
+/* Keeps the changes above this stamp for a few seconds, because a store learns of a new chain only with a later
+ * heartbeat. It replaces an earlier hold, so a follower that retries cannot make changes pile up. */
 void region_change_log_hold(struct region_store *rs, uint64_t stamp);
 
 /* What the store has of the changes of some keys between two stamps. The numbers are sent. */
