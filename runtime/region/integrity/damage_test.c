@@ -720,4 +720,17 @@ TEST(a_damaged_store_that_lags_gets_its_snapshot_although_it_offers_its_log)
     cluster_free(c);
 }
 
+TEST(raft_does_not_replace_the_snapshot_that_a_damaged_follower_fetches)
+{
+    struct cluster *c = heal_a_needed_voter(626);
+    struct region *r = region_find(machine(c, 1)->regions, 20);
+    struct raft_snap snap;
+    run_for(c, SECOND);
+    CHECK(!region_snapshot_begin(r, info_of(machine(c, 2), 20).peer_id, &snap));
+    machine(c, 3)->isolated = false;
+    check_healed(c);
+    CHECK_EQ(region_stats(machine(c, 1)->regions)->snapshots_sent, 1);
+    cluster_free(c);
+}
+
 TEST_MAIN()

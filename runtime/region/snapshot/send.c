@@ -269,6 +269,9 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
         return false;
     if (region_damage_prefers_log(r, to))
         return false;
+    /* Raft does not know of a snapshot beside the log. If it replaced that one, neither might ever be finished. */
+    if (region_damage_is_fetching(r, to) && find_snapshot(rs, r->meta.id, to) != NULL)
+        return false;
     if (s != NULL && s->snap.index <= r->applied)
         return take_planned(s, r, ret);
     bool is_late = s != NULL && waits_in_vain(s, r);
@@ -292,7 +295,7 @@ void region_snapshot_send_beside_log(struct region *r, raft_id to)
 {
     struct raft_snap snap;
     if (raft_role(r->raft) == RAFT_LEADER && region_meta_store(&r->meta, to) != 0 &&
-        find_snapshot(r->rs, r->meta.id, to) == NULL && region_snapshot_begin(r, to, &snap))
+        region_snapshot_begin(r, to, &snap))
         region_send(r, &(struct raft_msg){ .type = RAFT_MSG_SNAP,
                                            .from = r->peer,
                                            .to = to,
