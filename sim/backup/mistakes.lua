@@ -71,4 +71,9 @@ return {
     old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 15,
     stress = 'damages before a switchover',
   },
+  {
+    name = 'a backup compares the files with an earlier status', module = 'repository.run',
+    old = 'forgotten_stamp(r, file, status)\n  made', new = 'forgotten_stamp(r, last_changes(r), status)\n  made',
+    shows_as = 'although no limit was reached', seed = 15,
+  },
 }

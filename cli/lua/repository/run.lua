@@ -190,16 +190,24 @@ local function undone_chains(r, files, made)
   return known.undone[1] and { unpack(known.undone, 1, math.min(#known.undone, UNDONE_MAX)) }
 end
 
+--- Returns the last file of changes that may follow the cluster's last backup.
+---@param r repository.Run
+---@return repository.ChangesFile?
+local function last_changes(r)
+  local backup = history.last_of(r.repo.backups, r.cluster)
+  return backup and archive.exists(r.repo) and cli.quietly(archive.last_file, r.repo, function(chain)
+    return archive.may_follow(chain, backup)
+  end) or nil
+end
+
 --- Returns the field `forgotten` of a manifest. The cluster remembers only its last backup, so later nobody could tell.
 ---@param r repository.Run
----@param status table  of the cluster, after the upload
+---@param file repository.ChangesFile?  of last_changes(), after the upload
+---@param status table  of the cluster, after that: an earlier one may lack the file's receipt
 ---@return string?
-local function forgotten_stamp(r, status)
+local function forgotten_stamp(r, file, status)
   local backup = history.last_of(r.repo.backups, r.cluster)
   if not backup then return nil end
-  local file = archive.exists(r.repo) and cli.quietly(archive.last_file, r.repo, function(chain)
-    return archive.may_follow(chain, backup)
-  end)
   local has_changes = file and file.to > u64(backup.stamp)
   local kept = has_changes and status.owner and receipts.of(status)
   if file and kept and not kept:cover(file.chain, file) then return tostring(file.to) end
@@ -262,9 +270,10 @@ local function make(r, held)
   local repo, began_ms = r.repo, now_ms()
   local recent = archive.exists(repo) and cli.quietly(archive.list, repo, stamps.of_ms(began_ms + (r.cluster.offset_ms or 0))) or {}
   local made, checksums = upload(r, held), repo.keys.checksums
+  local file = last_changes(r)
   -- Where changes may follow, the cluster must answer: a backup of which it has no trace would make its next start look like a rollback.
   local status = cli.quietly(progress.read) or is_followed(repo, held) and progress.read() or {}
-  made.forgotten = forgotten_stamp(r, status)
+  made.forgotten = forgotten_stamp(r, file, status)
   made.receipt = announce(r, held, status, made)
   read_back(repo, made)
   made.parent = made.is_incremental and r.base.name or nil
