@@ -80,7 +80,7 @@ if [ "${1:-}" = all ]; then
     check $second today --exclude-pattern=^client # that spec needs a node, and runs no policy
     for release in $later; do
         check "$release" own --run=sim
-        check "$release" today --run=sim
+        check "$release" today --run=sim --exclude-pattern=^redis_model # the simulator's model lacks later commands
         check "$release" today --exclude-pattern=^client
         check_examples "$release" '.*'
     done
