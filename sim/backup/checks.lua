@@ -165,8 +165,11 @@ end
 ---@param signal_ms number
 ---@param said string  the last message of the process
 function checks.last_writes(pair, signal_ms, said)
-  local saved_ms = table.remove(checks.listed(pair)).to_ms
-  local admits_gap = said:find 'may lack writes' and has_any(saved_ms, math.huge, pair.first.losses)
+  local saved_ms, gap_ms = 0, 0
+  for _, its in ipairs(checks.listed(pair)) do
+    saved_ms, gap_ms = its.to_ms, its.to_ms > its.from_ms and its.to_ms or gap_ms -- a backup without changes closes no gap
+  end
+  local admits_gap = said:find 'may lack writes' and has_any(gap_ms, math.huge, pair.first.losses)
   pair.world:check(saved_ms >= signal_ms or admits_gap, 'backup follow has not saved the last writes after SIGTERM')
 end
 
@@ -212,17 +215,19 @@ function checks.standby(pair)
   end
 end
 
---- The standby loads another backup only after a loss, or if its first one is older than all changes.
+--- The standby loads another backup only after a loss, if its first one is older than all changes, or if none follow its last one.
 ---@param pair backup.Pair
 ---@param backup_ms number  the time of the backup that it begins to load
 function checks.load(pair, backup_ms)
   local reached_ms, loaded_ms = pair.reached_ms, pair.loaded_ms
   if reached_ms and loaded_ms and backup_ms ~= loaded_ms then
     local since_ms, followed_ms = math.min(loaded_ms, reached_ms), nil -- a backup within a gap shares the cause of that
+    local has_later = false
     for _, range in ipairs(checks.listed(pair)) do
+      has_later = has_later or range.to_ms > math.max(range.from_ms, loaded_ms)
       followed_ms = range.from_ms <= since_ms and range.to_ms > range.from_ms and math.min(range.to_ms, since_ms) or followed_ms
     end
-    pair.world:check(not followed_ms or has_any(followed_ms, math.huge, pair.first.losses, pair.damages, pair.first.lacks),
+    pair.world:check(not (followed_ms and has_later) or has_any(followed_ms, math.huge, pair.first.losses, pair.damages, pair.first.lacks),
       'the standby loads the backup of %s, although no limit was reached and no data was lost', time(backup_ms))
     pair.world:count 'reloads'
   end

@@ -205,7 +205,11 @@ local function promote_as_advised(pair, given)
   local backup_time = refusal and refusal:match 'the backup of (%S+) has more. Let `flotilla restore %-%-follow` load'
   if not backup_time then return is_promoted end
   local p = start(pair, 'standby', pair.standby, { action = 'standby', follow = '' })
-  world:wait(CATCH_UP_MS, function() return world:sleep(5000) or pair.standby.disk.progress.time_ms >= values.parse_time(backup_time) end)
+  local function has_loaded()
+    local stamp = values.from_json(pair.standby.disk.progress.state).stamp
+    return stamp and values.ms_of(stamp) >= values.parse_time(backup_time)
+  end
+  world:wait(CATCH_UP_MS, function() return world:sleep(5000) or has_loaded() end)
   p:terminate()
   p:join()
   world:count 'promotions after advice'
