@@ -74,6 +74,10 @@ return {
   {
     name = 'a backup compares the files with an earlier status', module = 'repository.run',
     old = 'forgotten_stamp(r, file, status)\n  made', new = 'forgotten_stamp(r, last_changes(r), status)\n  made',
-    shows_as = 'although no limit was reached', seed = 15,
+    shows_as = 'although no limit was reached', seed = 267,
+  },
+  {
+    name = 'a follower that is behind waits for its next round', module = 'repository.follow',
+    old = 'is_behind = is_queue_full(f)', new = 'is_behind = false', shows_as = 'does not catch up', seed = 7000072,
   },
 }

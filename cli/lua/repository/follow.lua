@@ -485,6 +485,7 @@ local function do_round(f, ms)
     if (posix.now() >= f.look_at or own.status.name ~= f.seen_backup) and not f.uploads:are_stuck() then look_at_backups(f) end
     problem = fetch(f)
   end)
+  local is_behind = is_queue_full(f) -- so the fetching may have stopped before the present
   f.uploads:advance(0)
   if is_file_due(f) then add_file(f) end
   f.uploads:advance(math.max(deadline - posix.now(), ms / 2))
@@ -495,7 +496,8 @@ local function do_round(f, ms)
     own.stamp, own.reach_ms = f.uploaded.to, f.uploaded.to_ms
   end
   tolerate_outage(function() own:send() end)
-  if not f.is_stopping then cli.sleep(math.max(deadline - posix.now(), 0)) end
+  local has_more_to_do = f.is_stopping or is_behind and not is_queue_full(f)
+  if not has_more_to_do then cli.sleep(math.max(deadline - posix.now(), 0)) end
 end
 
 --- Saves the writes that were acknowledged before the signal. The time limit, or a second signal, interrupts that.
