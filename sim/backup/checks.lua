@@ -139,6 +139,15 @@ local function check_chains(pair)
     'there is a second chain, although nothing was lost')
 end
 
+--- A backup says that the cluster has forgotten something only after a loss.
+---@param pair backup.Pair
+local function check_manifests(pair)
+  for path, file in values.pairs(pair.storage.folders[pair.storage.prefix] or {}) do
+    local is_wrong = path:find '%.manifest$' and file.text:find ' forgotten=' and not pair.first.losses[1]
+    pair.world:check(not is_wrong, '%s tells of a rollback, although nothing was lost', path)
+  end
+end
+
 --- When all has caught up, each gap has a cause. The status shows a gap only after a loss, and each one that it can know of.
 ---@param pair backup.Pair
 function checks.gaps(pair)
@@ -153,6 +162,7 @@ function checks.gaps(pair)
     before = after.to_ms > after.from_ms and after or before
   end
   check_chains(pair)
+  check_manifests(pair)
   local shown_ms = record_of(pair).gap_from_ms
   if not shown_ms or pair.damages[1] then return end
   world:check(shown_ms == 0 or first.losses[1], 'the status shows a gap, although there is none')
@@ -216,15 +226,17 @@ function checks.standby(pair)
 end
 
 --- The standby loads another backup only after a loss, if its first one is older than all changes, or if none follow its last one.
+--- A promotion also takes one that is later than all changes.
 ---@param pair backup.Pair
 ---@param backup_ms number  the time of the backup that it begins to load
-function checks.load(pair, backup_ms)
+---@param promotes boolean
+function checks.load(pair, backup_ms, promotes)
   local reached_ms, loaded_ms = pair.reached_ms, pair.loaded_ms
   if reached_ms and loaded_ms and backup_ms ~= loaded_ms then
     local since_ms, followed_ms = math.min(loaded_ms, reached_ms), nil -- a backup within a gap shares the cause of that
     local has_later = false
     for _, range in ipairs(checks.listed(pair)) do
-      has_later = has_later or range.to_ms > math.max(range.from_ms, loaded_ms)
+      has_later = has_later or range.to_ms > math.max(range.from_ms, promotes and backup_ms or loaded_ms)
       followed_ms = range.from_ms <= since_ms and range.to_ms > range.from_ms and math.min(range.to_ms, since_ms) or followed_ms
     end
     pair.world:check(not (followed_ms and has_later) or has_any(followed_ms, math.huge, pair.first.losses, pair.damages, pair.first.lacks),

@@ -39,7 +39,7 @@ local values = require 'backup.values'
 ---@field buffer number                             of those that no repository needs
 ---@field room number                               for so many rows
 ---@field next_room number?                         that, from the next report of the stores on
----@field on_load fun(backup_ms: number)?         called when a standby begins to write the rows of a backup
+---@field on_load fun(backup_ms: number, promotes: boolean)?  called when a standby begins to write the rows of a backup
 ---@field upgraded_ms number                        to cluster version 7
 ---@field snapshots table[]                         of BackupBegin
 ---@field timeline { ms: number, state: string }[]  what its clients could read from each time on

@@ -74,7 +74,7 @@ return {
   {
     name = 'a backup compares the files with an earlier status', module = 'repository.run',
     old = 'forgotten_stamp(r, file, status)\n  made', new = 'forgotten_stamp(r, last_changes(r), status)\n  made',
-    shows_as = 'although no limit was reached', seed = 267,
+    shows_as = 'tells of a rollback', seed = 21, stress = 'slow listings',
   },
   {
     name = 'a follower that is behind waits for its next round', module = 'repository.follow',

@@ -245,6 +245,7 @@ function process:step(server, step, limit_ms, effect)
   if self.before_step then self.before_step(step) end
   self:meet_signal('before ' .. step)
   self:sleep(world:span(2, 60))
+  if world.stress == 'slow listings' and self.name == 'run' and step == 'list changes' then self:sleep(15000) end
   local fate = server.outage or world:is_rare(self.name .. step, world.hostility) and world:pick(FATES) or nil
   local function take_effect()
     local results = { effect() }

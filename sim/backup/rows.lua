@@ -76,7 +76,7 @@ function rows.mechanisms(p)
   local function rows_of(order)
     if order.streams then
       local backup = rows.read_backup(p, order.streams)
-      if not p.is_probe then c.on_load(values.ms_of(backup.head.stamp)) end
+      if not p.is_probe then c.on_load(values.ms_of(backup.head.stamp), p.name == 'promote') end
       return backup.rows
     end
     if order.changes or order.rows then return rows.add_changes({}, order.changes or order.rows, order.from, order.to) end

@@ -124,6 +124,12 @@ server['namespace.drop'] = function(c, arguments)
   return {}
 end
 
+--- All namespaces have the default options, so a standby asks for others only if one was dropped under it.
+server['namespace.alter'] = function(c, arguments)
+  assert(not c:find(arguments.name), 'the model has no options')
+  return nil, 'there is no such namespace'
+end
+
 --- Each namespace is one region.
 server['region.list'] = function(c)
   local list = {}

@@ -96,7 +96,7 @@ local function protect(world, first, repository, is_taken_over)
   function standby.on_step(step)
     if world:is_rare('check after ' .. step, step:find 'list' and 0 or 2) then checks.standby(pair) end
   end
-  function standby.on_load(backup_ms) checks.load(pair, backup_ms) end
+  function standby.on_load(backup_ms, promotes) checks.load(pair, backup_ms, promotes) end
   users.begin(pair)
   for _ = 1, world:pick { 1, 1, 2 } do
     serve(pair, 'follow', first, {

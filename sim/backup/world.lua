@@ -21,7 +21,7 @@ local values = require 'backup.values'
 ---@field processes backup.Process[]      by their ids
 ---@field require_of_probes function?    the processes of the checks share their modules
 ---@field all_awake_ms number            no process is suspended, or hangs, beyond this time
----@field stress string?                a kind of fault that each storm has, or 'pending writes'
+---@field stress string?                a kind of fault that each storm has, 'pending writes' or 'slow listings'
 ---@field limits table<string, number>   they replace the program's constants of these names
 local world = {}
 
