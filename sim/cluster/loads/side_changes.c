@@ -34,6 +34,8 @@ enum { OWN_REPOSITORY = 1, LAST_REPOSITORY = 3 };
 struct changes {
     struct side_load load;
     bool has_chain;
+    struct sim_command
+        *report; /* to the PD leader. The first that succeeds is kept: the record is durable then */
     bool is_protected; /* all stores have known the repository, and had the changes above `reach` */
     bool is_unregistered; /* like a process of release 0.6 */
     uint64_t away_until;  /* true time */
@@ -334,29 +336,37 @@ static bool keeps_for_repository(struct changes *c, struct node *node)
     return keeps;
 }
 
-/* Starts a command about a repository, and does not wait for it. False: there is no PD leader. */
-static bool tell_pd(struct changes *c, const char *command, unsigned repository,
-                    uint64_t keep_after)
+/* Starts a command about a repository, and does not wait for it. NULL: there is no PD leader. */
+static struct sim_command *tell_pd(struct changes *c, const char *command, unsigned repository,
+                                   uint64_t keep_after)
 {
     char id[16];
     unsigned leader;
     if (side_find_pd(c->load.cluster, &leader) == NULL)
-        return false;
+        return NULL;
     struct value *arguments = value_new(VALUE_MAP);
     snprintf(id, sizeof id, "%u", repository);
     value_set_text(arguments, "id", id);
     value_set_text(arguments, "repository", repository == OWN_REPOSITORY ? "sim" : id);
     value_set_number(arguments, "time_ms", (double)hlc_physical(keep_after));
     value_set_u64(arguments, "keep_after", keep_after);
-    sim_command_free(sim_command_start(c->load.cluster, leader, command, arguments));
-    return true;
+    return sim_command_start(c->load.cluster, leader, command, arguments);
 }
 
 static void report_progress(struct changes *c)
 {
     struct sim_cluster *cluster = c->load.cluster;
     unsigned keeping = 0;
-    if (c->is_unregistered || !tell_pd(c, "backup.progress", OWN_REPOSITORY, c->reach))
+    if (c->is_unregistered)
+        return;
+    struct sim_command *next = tell_pd(c, "backup.progress", OWN_REPOSITORY, c->reach);
+    if (c->report == NULL || (sim_command_has_ended(c->report) && c->report->rc != ERR_OK)) {
+        sim_command_free(c->report);
+        c->report = next;
+        return;
+    }
+    sim_command_free(next);
+    if (next == NULL || !sim_command_has_ended(c->report))
         return;
     for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++)
         keeping += keeps_for_repository(c, sim_cluster_node(cluster, i));
@@ -461,7 +471,7 @@ static void administer(struct changes *c)
     unsigned repository = (unsigned)prng_range(p, OWN_REPOSITORY + 1, LAST_REPOSITORY);
     uint64_t keep_after = prng_chance(p, 1, 2) ? c->start : c->present + hlc_pack(60000, 0);
     if (c->is_protected || strcmp(command, "backup.progress") != 0)
-        tell_pd(c, command, repository, keep_after);
+        sim_command_free(tell_pd(c, command, repository, keep_after));
 }
 
 struct victim {
@@ -520,7 +530,7 @@ static void retire_all(struct changes *c)
     struct sim_cluster *cluster = c->load.cluster;
     sim_cluster_run(cluster, 5 * SECOND); /* the stores learn of the last report */
     for (unsigned repository = OWN_REPOSITORY; repository <= LAST_REPOSITORY; repository++)
-        tell_pd(c, "backup.retire", repository, 0);
+        sim_command_free(tell_pd(c, "backup.retire", repository, 0));
     sim_cluster_run(cluster, 75 * SECOND);
     for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++) {
         if (store_of(c, i) == NULL)
@@ -704,6 +714,7 @@ static void finish(struct side_load *load)
 static void free_changes(struct side_load *load)
 {
     struct changes *c = changes_of(load);
+    sim_command_free(c->report);
     buf_free(&c->chain);
     buf_free(&c->base.rows);
     buf_free(&c->next.rows);
