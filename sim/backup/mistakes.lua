@@ -80,4 +80,8 @@ return {
     name = 'a follower that is behind waits for its next round', module = 'repository.follow',
     old = 'is_behind = is_queue_full(f)', new = 'is_behind = false', shows_as = 'does not catch up', seed = 7000072,
   },
+  {
+    name = 'only a listed backup makes a gap count', module = 'repository.follow', shows_as = 'the status hides the gap',
+    old = 'or f.report.status.repository == f.repo.place.name\n', new = '\n', seed = 178561940688802,
+  },
 }
