@@ -139,12 +139,16 @@ local function check_chains(pair)
     'there is a second chain, although nothing was lost')
 end
 
---- A backup says that the cluster has forgotten something only after a loss.
+--- A backup says that the cluster has forgotten changes only after a loss. It may name an earlier backup that was not recorded.
 ---@param pair backup.Pair
 local function check_manifests(pair)
-  for path, file in values.pairs(pair.storage.folders[pair.storage.prefix] or {}) do
-    local is_wrong = path:find '%.manifest$' and file.text:find ' forgotten=' and not pair.first.losses[1]
-    pair.world:check(not is_wrong, '%s tells of a rollback, although nothing was lost', path)
+  local stamps, files = {}, pair.storage.folders[pair.storage.prefix] or {}
+  for path, file in values.pairs(files) do
+    if path:find '%.manifest$' then
+      local forgotten = file.ms >= pair.began_ms and file.text:match ' forgotten=(%d+)'
+      pair.world:check(not forgotten or stamps[forgotten] or pair.first.losses[1], '%s tells of a rollback, although nothing was lost', path)
+      stamps[file.text:match ' stamp=(%d+)' or ''] = true
+    end
   end
 end
 

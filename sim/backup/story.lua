@@ -21,6 +21,7 @@ local values = require 'backup.values'
 ---@field running backup.Process[]
 ---@field listed backup.Range[]                the times that the last check has seen listed
 ---@field damages backup.Range[]               the times whose files were damaged
+---@field began_ms number
 ---@field reached_ms number?               the standby could be promoted to the state of this time
 ---@field loaded_ms number?                the time of the last backup that it has begun to load
 ---@field views backup.Pair[]                itself, and perhaps the same with a second repository, which has no standby
@@ -88,6 +89,7 @@ local function protect(world, first, repository, is_taken_over)
   local standby = cluster.new(world, string.char(first.name:byte() + 1))
   local pair = {
     world = world, first = first, standby = standby, storage = repository, services = {}, running = {}, listed = {}, damages = {},
+    began_ms = world.now,
   }
   world:log('story', '%s (version %d, %d stores, keeps %d changes) -> %s -> %s (version %d)', first.name, first.version, #first.stores,
     first.limit, repository.name, standby.name, standby.version)
