@@ -146,7 +146,8 @@ local function check_manifests(pair)
   for path, file in values.pairs(files) do
     if path:find '%.manifest$' then
       local forgotten = file.ms >= pair.began_ms and file.text:match ' forgotten=(%d+)'
-      pair.world:check(not forgotten or stamps[forgotten] or pair.first.losses[1], '%s tells of a rollback, although nothing was lost', path)
+      pair.world:check(not forgotten or stamps[forgotten] or pair.first.losses[1],
+        '%s tells of a rollback, although nothing was lost', path)
       stamps[file.text:match ' stamp=(%d+)' or ''] = true
     end
   end
