@@ -286,13 +286,17 @@ end
 --- Lets the processes of a pair run into the promoted cluster for a while, and then ends them.
 ---@param pair backup.Pair
 local function retire(pair)
-  local world, state = pair.world, pair.standby:state()
+  -- A late process may create the empty home again. It must not drop that, which another process may have begun to use.
+  local function present() return (pair.standby:state():gsub(' flotilla%-standby%(%)', '')) end
+  local world, state = pair.world, present()
   world:sleep(world:span(1000, 100000))
-  world:check(pair.standby:state() == state and not pair.standby.disk.is_standby,
+  world:check(present() == state and not pair.standby.disk.is_standby,
     'the promoted cluster had\n  %s\nand now, without a write, it has\n  %s', state, pair.standby:state())
   pair.is_over = true
   for _, p in ipairs(pair.running) do p:exit(process.KILLED) end
   world:sleep(20000) -- late requests
+  local left = pair.standby:find 'flotilla-standby'
+  if left then pair.standby:note_namespace(left, 'dropped') end -- by the operator
 end
 
 ---@param world backup.World
