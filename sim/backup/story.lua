@@ -286,7 +286,7 @@ end
 --- Lets the processes of a pair run into the promoted cluster for a while, and then ends them.
 ---@param pair backup.Pair
 local function retire(pair)
-  -- A late process may create the empty home again. It must not drop that, which another process may have begun to use.
+  -- A late process may create the empty home again. Dropping the home is not safe: another process may have begun to use it.
   local function present() return (pair.standby:state():gsub(' flotilla%-standby%(%)', '')) end
   local world, state = pair.world, present()
   world:sleep(world:span(1000, 100000))

@@ -304,7 +304,7 @@ local function end_chain(f, why)
   f.ended = f.chain
   if f.unfiled.bytes > 0 then add_file(f) end
   cli.warn('the changes after %s are missed: %s. A backup will close the gap', native.print_time(f.filed.ms), why)
-  -- The last listing may be older than the first backup, of which the cluster knows too.
+  -- The last listing may be older than the first backup, so the cluster's record of its last good backup counts too.
   local has_backup = history.last_of(f.repo.backups, f.cluster) or f.report.status.repository == f.repo.place.name
   if f.base or f.begun_after == '' and has_backup then f.report:open_gap(f.filed.ms) end
   f.chain, f.base, f.report.stamp = nil, nil, nil

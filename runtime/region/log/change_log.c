@@ -8,7 +8,7 @@
 
 #define KEEP_NS    (3600 * SECOND)
 #define RETIRED_NS (60 * SECOND) /* a process that has not registered asks again sooner */
-#define HOLD_NS    (10 * SECOND) /* a repository registers, and a heartbeat brings that, sooner */
+#define HOLD_NS    (10 * SECOND) /* enough for a registration and a heartbeat */
 #define WARNING_NS (60 * SECOND)
 enum { DISK_SHARE = 10 };                        /* the default limit is the disk divided by this */
 #define UNKNOWN_SHARE_BYTES (UINT64_C(16) << 30) /* if the disk does not report its size */

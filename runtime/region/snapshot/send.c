@@ -269,7 +269,7 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
         return false;
     if (region_damage_prefers_log(r, to))
         return false;
-    /* Raft does not know of a snapshot beside the log. If it replaced that one, neither might ever be finished. */
+    /* Raft does not know of a snapshot beside the log. The two could replace each other for ever. */
     if (region_damage_is_fetching(r, to) && find_snapshot(rs, r->meta.id, to) != NULL)
         return false;
     if (s != NULL && s->snap.index <= r->applied)

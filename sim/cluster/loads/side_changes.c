@@ -34,8 +34,8 @@ enum { OWN_REPOSITORY = 1, LAST_REPOSITORY = 3 };
 struct changes {
     struct side_load load;
     bool has_chain;
-    struct sim_command
-        *report; /* to the PD leader. The first that succeeds is kept: the record is durable then */
+    /* The first report to the PD leader that has not failed. Once it has ended, the repository's record is durable. */
+    struct sim_command *report;
     bool is_protected; /* all stores have known the repository, and had the changes above `reach` */
     bool is_unregistered; /* like a process of release 0.6 */
     uint64_t away_until;  /* true time */
