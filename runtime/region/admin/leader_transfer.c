@@ -129,7 +129,7 @@ void region_transfer_cancel(struct region *r, raft_id to)
 bool region_transfer_decline(struct region *r, const struct raft_msg *m)
 {
     const struct region_store *rs = r->rs;
-    /* `hint`: the leader is damaged. Healing it needs no clock, and it cannot take the leadership back before. */
+    /* `hint`: the leader lacks rows. Healing it needs no clock, and it cannot take the leadership back before. */
     bool can_lead = !rs->handing_over && (!rs->clock.suspect || m->hint != 0);
     /* A store in doubt serves most keys, and a damaged leader none. */
     can_lead =

@@ -332,6 +332,43 @@ TEST(transfers_do_not_keep_a_merge_from_ending)
     }
 }
 
+/* A leader has lost the right region of a merge, and the clocks of both other stores are wrong. One of them must lead
+ * all the same, until it has sent the snapshot. */
+TEST(store_with_a_wrong_clock_sends_the_rows_that_a_merge_lacks)
+{
+    struct cluster *c = cluster_of(812, MEMBERS, /* behind_max */ 50);
+    put_many(leader(c), 10);
+    split_at(c, 1, "k5", 20);
+    run_for(c, 10 * SECOND); /* the stores compare their clocks */
+    struct machine *m = leader_of(c, 1), *f = follower(c, 1);
+    struct put blocker;
+    hand_over(c, 20, m);
+    m->regions->config.apply_inline_bytes = 0; /* all entries are applied in the APPLY lane */
+    merge_start(c, 1, 20);
+    for (int i = 0; i < 1000 && !info_of(m, 20).fenced; i++)
+        run_for(c, MS);
+    /* a write blocks the APPLY lane, so that the leader proposes the merge but cannot apply it */
+    sim_world_stall_lane(m->world, ENV_LANE_APPLY, 2 * SECOND);
+    put_start(m, &blocker, "k1", "v", 10 * SECOND);
+    for (int i = 0; i < 100 && info_of(f, 20).id != 0; i++)
+        run_for(c, 10 * MS);
+    region_remove(region_find(m->regions, 20), REGION_ENDED);
+    sim_world_stall_lane(m->world, ENV_LANE_BULK, 8 * SECOND); /* delays the snapshot */
+    for (uint64_t id = 1; id <= MEMBERS; id++)
+        if (id != m->id)
+            sim_world_step_wall(machine(c, id)->world, (int64_t)(id * 3600 * SECOND));
+
+    run_for(c, 3 * SECOND);
+    CHECK_EQ(region_stats(m->regions)->missing_regions, 1);
+    uint64_t term = info_of(f, 1).term;
+    run_for(c, 3 * SECOND);
+    CHECK_EQ(info_of(f, 1).term, term); /* `m` does not take the leadership back yet */
+    run_for(c, 20 * SECOND);
+    CHECK(region_stats(f->regions)->clock_suspect && leader_of(c, 1) == m);
+    CHECK_EQ(put_now(c, m, "k7", "new"), ERR_OK);
+    cluster_free(c);
+}
+
 TEST_MAIN()
 
 /* The old leader in the middle of a transfer, with a write from before it was deposed and a read from after that. */

@@ -172,7 +172,7 @@ void region_send(struct region *r, const struct raft_msg *m)
     out.raft.resp = NULL; /* only messages to the local log or engine carry responses */
     out.raft.nresp = 0;
     if (m->type == RAFT_MSG_TIMEOUT_NOW) /* for region_transfer_decline() */
-        out.raft.hint = r->damage != NULL;
+        out.raft.hint = r->damage != NULL || r->merge.lost_right != 0;
     /* The replica has the entries, but its snapshot must go on: it is being fetched, or is replacing this replica. */
     if (m->type == RAFT_MSG_APP_RESP && !m->reject)
         out.raft.hint = region_needs_rows(r) || r->retired != NULL;
