@@ -73,6 +73,5 @@ run 0 "$f" region release 1 --dry-run
 says 'Nothing would move'
 run 0 "$f" region show 1 -o json
 says "\"leader\": $leader,"
-run 1 "$f" region release 99 --dry-run
-errs 'there is no region 99'
+until_errs 'there is no region 99' "$f" region release 99 --dry-run # a new PD leader cannot tell yet
 finish

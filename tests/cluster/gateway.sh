@@ -78,8 +78,7 @@ out=$(grep -c '"obstacles"' <<<"$out")
 is 3
 run 0 "$f" console --eval 'why(1)'
 says 'votes, and does not lead'
-run 1 "$f" region why 999
-errs 'there is no region 999'
+until_errs 'there is no region 999' "$f" region why 999 # a new PD leader cannot tell yet
 
 case_of 'nothing is placed on it'
 id=$(gateway_row | cut -f1)

@@ -5,6 +5,7 @@
 #   says TEXT / errs TEXT        checks that $out / $err contains TEXT
 #   is TEXT                      checks that $out is exactly TEXT
 #   until_says TEXT COMMAND...   repeats the command until its output contains TEXT, up to 300 times; sets $out
+#   until_errs TEXT COMMAND...   the same for its standard error; the command must exit with 1; sets $err
 #   until_does COMMAND...        repeats the command until it succeeds, up to 300 times; sets $out
 #   failed TEXT                  reports a failed check
 #   finish                       prints the totals; fails if a check failed
@@ -55,6 +56,16 @@ until_says() {
         sleep 0.2
     done
     says "$text"
+}
+until_errs() {
+    local text=$1 tries
+    shift
+    for ((tries = 0; tries < 300; tries++)); do
+        case $("$@" 2>&1 >/dev/null) in *"$text"*) break ;; esac
+        sleep 0.2
+    done
+    run 1 "$@"
+    errs "$text"
 }
 until_does() {
     local tries
