@@ -2,6 +2,7 @@
 #include "web_int.h"
 
 #include <netinet/in.h>
+#include <pthread.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -10,6 +11,7 @@
 #include "cluster/reports.h"
 #include "commands/cluster_commands.h"
 #include "decode/message.h"
+#include "env/env_ops.h"
 #include "http/http.h"
 #include "node/day.h"
 #include "parts.h"
@@ -653,6 +655,21 @@ static int status_of(const struct node_http *http, const char *path)
     return atoi(text + 9);
 }
 
+/* The simulator's locks are for one thread, and the server has a real one of its own. It uses a single lock. */
+static pthread_mutex_t server_mutex = PTHREAD_MUTEX_INITIALIZER;
+
+static void enter_server_lock(struct env_lock *lock)
+{
+    (void)lock;
+    pthread_mutex_lock(&server_mutex);
+}
+
+static void leave_server_lock(struct env_lock *lock)
+{
+    (void)lock;
+    pthread_mutex_unlock(&server_mutex);
+}
+
 /* The node's event loop hangs, so it publishes no new metrics. After ten seconds /metrics, /healthz and /readyz must
  * answer 503. Otherwise the old values would show a ready node, and no alert would fire. The node has TLS, and the
  * requests are unencrypted: the HTTP thread must answer them without the help of the loop. */
@@ -668,6 +685,10 @@ TEST(metrics_and_health_fail_while_the_loop_hangs)
     static struct node_parts parts;
     node.parts = &parts;
     node.env = sim_world_env(f.world);
+    struct env_ops ops = *node.env->ops;
+    ops.lock_enter = enter_server_lock;
+    ops.lock_leave = leave_server_lock;
+    node.env->ops = &ops;
     node.options.tls = (struct tls *)&node; /* a dummy, never read: no request uses TLS */
     config_defaults(&node.config);
     CHECK_OK(node_http_open(&node, "127.0.0.1:0", &pages, &http, &e), e);
