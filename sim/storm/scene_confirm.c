@@ -97,15 +97,15 @@ void storm_scene_copy_wrong_row(struct storm *s)
     storm_fault_end_all(s);
     storm_check_settles(s, "after a copy beside a wrong row");
 
-    /* the receiver of an unconfirmed copy may have been outvoted and healed by now */
     bool may_spread = !is_calm && count_unconfirmed(s) != unconfirmed;
-    bool has_spread =
-        has_row(receiver, &w) || (may_spread && region_stats(receiver->regions)->outvoted > 0);
+    bool has_spread = has_row(receiver, &w);
     if (has_spread && !may_spread)
         storm_fail(s, "region %llu: a wrong row of store %u was copied to store %u",
                    (unsigned long long)region, (unsigned)wrong->id, (unsigned)receiver->id);
     for (struct storm_machine *m = s->machines; m < s->machines + s->draw.stores; m++) {
-        if (m != wrong && !has_spread && region_stats(m->regions)->outvoted > 0)
+        /* the receiver of an unconfirmed copy may have been outvoted and healed by now */
+        bool is_right = m != wrong && !(m == receiver && may_spread);
+        if (is_right && !has_spread && region_stats(m->regions)->outvoted > 0)
             storm_fail(s, "store %u has the right rows, and was outvoted", (unsigned)m->id);
         must(storage_delete_range(m->storage, &w.range, NULL));
         must(storage_flush(m->storage, NULL));
