@@ -142,13 +142,15 @@ end
 --- A backup says that the cluster has forgotten changes only after a loss. It may name an earlier backup that was not recorded.
 ---@param pair backup.Pair
 local function check_manifests(pair)
-  local stamps, files = {}, pair.storage.folders[pair.storage.prefix] or {}
+  local earlier, files = {}, pair.storage.folders[pair.storage.prefix] or {}
   for path, file in values.pairs(files) do
     if path:find '%.manifest$' then
       local forgotten = file.ms >= pair.began_ms and file.text:match ' forgotten=(%d+)'
-      pair.world:check(not forgotten or stamps[forgotten] or pair.first.losses[1],
+      local named = earlier[forgotten]
+      local is_unrecorded = named and (named.receipt == 'none' or not named.receipt and file.last_good < named.name)
+      pair.world:check(not forgotten or is_unrecorded or pair.first.losses[1],
         '%s tells of a rollback, although nothing was lost', path)
-      stamps[file.text:match ' stamp=(%d+)' or ''] = true
+      earlier[file.text:match ' stamp=(%d+)' or ''] = { name = path:match '^[^.]*', receipt = file.text:match ' receipt=(%w+)' }
     end
   end
 end

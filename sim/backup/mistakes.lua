@@ -84,4 +84,8 @@ return {
     name = 'only a listed backup makes a gap count', module = 'repository.follow', shows_as = 'the status hides the gap',
     old = 'or f.report.status.repository == f.repo.place.name\n', new = '\n', seed = 178561940688802,
   },
+  {
+    name = 'a backup takes the last good one for forgotten', module = 'repository.run',
+    old = 'name and name < backup.name', new = 'name and name <= backup.name', shows_as = 'tells of a rollback', seed = 43,
+  },
 }

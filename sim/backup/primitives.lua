@@ -71,7 +71,9 @@ local function new_host(p)
 
   function all.call(call)
     local verb, arguments = server[call.verb] or error('no model of ' .. call.verb), values.through_json(call.arguments or {})
-    return values.through_json(p:ask(call.verb, function() return verb(p.cluster, arguments) end))
+    local answer = values.through_json(p:ask(call.verb, function() return verb(p.cluster, arguments) end))
+    if call.verb == 'backup.read_last_good' then p.last_good = p.last_good or answer.name or '' end
+    return answer
   end
 
   function all.find_namespace(ns) return p:ask('find a namespace', function() return (p.cluster:find(ns.name) or {}).id end) end

@@ -33,6 +33,7 @@ local values = require 'backup.values'
 ---@field code integer?            nil: it is running
 ---@field result any               what the action has returned or shown
 ---@field said string              its last message
+---@field last_good string?        the name of the last good backup, as the cluster has first told it
 ---@field error string?            its last error
 ---@field slept_ms number          of a probe
 ---@field mechanisms table<string, function>

@@ -2,7 +2,7 @@
 
 local values = require 'backup.values'
 
----@alias backup.File { text: string, ms: number, time: string }
+---@alias backup.File { text: string, ms: number, time: string, last_good: string? }  `last_good`: of the process that wrote it
 
 ---@class backup.Storage: backup.Server
 ---@field name string
@@ -76,7 +76,8 @@ function storage.mechanisms(p)
     if p.is_probe and p.given.action ~= 'init' then return nil, 'read-only' end
     return request(verb, path, function()
       local seconds = math.floor(p.world.now / 1000)
-      self:write(path, text and { text = text, ms = seconds * 1000, time = os.date('!%Y-%m-%d %H:%M:%S', seconds) })
+      local time = os.date('!%Y-%m-%d %H:%M:%S', seconds)
+      self:write(path, text and { text = text, ms = seconds * 1000, time = time, last_good = p.last_good })
     end)
   end
 
