@@ -162,6 +162,21 @@ TEST(a_region_with_few_but_steady_writes_is_measured_when_they_end)
     cluster_free(c);
 }
 
+TEST(a_region_is_measured_soon_after_a_burst_of_writes)
+{
+    struct cluster *c = loaded_cluster(VALUE_BYTES);
+    struct region_load *load = &region_find(leader(c)->regions, 1)->load;
+    uint64_t before = load->measured_ns;
+    load->writes_per_s = 1000;
+    for (int i = 0; i < ROWS / 4; i++)
+        CHECK_EQ(put_now(c, leader(c), "a", "b"), ERR_OK);
+    run_for(c, 10 * SECOND);
+    CHECK_EQ(load->measured_ns, before);
+    run_for(c, 25 * SECOND);
+    CHECK(load->measured_ns > before);
+    cluster_free(c);
+}
+
 /* The size stays the same, as that of a queue does. */
 TEST(a_region_whose_bytes_move_gets_a_new_middle)
 {

@@ -17,7 +17,8 @@
  *   after CHECK_NS       a half added or removed          a half written, or estimated growth of an eighth
  *   when it is quiet     an eighth added or removed       an eighth written or deleted
  *
- * A region is quiet if it has few writes, and either has had none for an election timeout, or CHECK_NS has passed.
+ * A region is quiet if it has had no write for CHECK_NS. So is one with few writes, if it has had none for an election
+ * timeout, or CHECK_NS has passed.
  *
  * So steps that replace values by others of the same size cause none, and a region that is loaded quickly is measured
  * about four times in all. A measurement of a large region reads only a tenth of it, and takes the rest from the
@@ -85,9 +86,12 @@ static bool is_measurement_old(const struct region *r)
     return env_now(r->rs->env) - r->load.measured_ns > CHECK_NS;
 }
 
-/* A load that is spread over many regions gives each a low rate. They must not be measured every few writes. */
+/* A load that is spread over many regions gives each a low rate. They must not be measured every few writes. After a
+ * burst, such as a large deletion, the rate stays high for minutes. */
 static bool is_quiet(const struct region *r)
 {
+    if ((r->rs->ticks - r->ticks.last_entry) * r->rs->ticker.period_ns > CHECK_NS)
+        return true;
     return r->load.writes_per_s < QUIET_MAX &&
            (!region_is_being_written(r) || is_measurement_old(r));
 }
