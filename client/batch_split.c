@@ -97,7 +97,8 @@ static void finish_split_batch(struct client_split_batch *split)
         reply.backoff_ms = split->backoff_ms;
     char text[sizeof split->message + 100];
     if (split->any_done && split->code != FLOTILLA_OK) {
-        snprintf(text, sizeof text, "a part of the batch was done, another was not: %s",
+        snprintf(text, sizeof text,
+                 "a part of the batch was done, another was not: for that part, %s",
                  split->message);
         reply.message = text;
     }
