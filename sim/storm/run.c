@@ -189,6 +189,7 @@ static void end_long(struct storm *s)
         storm_txns_finish(s);
     }
     check_everything(s, "after the storm");
+    s->lacks_whole = false;
     if (s->txns == NULL) /* scenes have only plain requests */
         storm_scene_play_some(s);
     for (unsigned i = 0; i < 2 && s->draw.damaged_store != 0;

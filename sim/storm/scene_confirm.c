@@ -69,6 +69,27 @@ static struct storm_machine *choose_receiver(struct storm *s, const struct regio
     return scene_count_voters(info) >= 3 && scene_learner_of(s, info) == NULL ? receiver : NULL;
 }
 
+/* Returns true if fewer than two voters with right rows can catch up from the log of `wrong`. Then nobody can outvote it,
+ * and the snapshots that they need are disputed. */
+static bool lacks_tie_breaker(struct storm *s, struct storm_machine *wrong, uint64_t region)
+{
+    struct region_info info, other;
+    unsigned following = 0;
+    if (!scene_find_replica(wrong, region, &info))
+        return false;
+    for (const struct region_peer_info *p = info.peers; p < info.peers + info.peer_count; p++)
+        following += p->voter && p->store != wrong->id &&
+                     scene_find_replica(&s->machines[p->store - 1], region, &other) &&
+                     other.last + 1 >= info.first;
+    return following < 2;
+}
+
+static void delete_row(struct storm_machine *m, const struct wrong_row *w)
+{
+    must(storage_delete_range(m->storage, &w->range, NULL));
+    must(storage_flush(m->storage, NULL));
+}
+
 void storm_scene_copy_wrong_row(struct storm *s)
 {
     struct region_info info;
@@ -95,6 +116,8 @@ void storm_scene_copy_wrong_row(struct storm *s)
          storm_now(s) < end && !scene_find_replica(receiver, region, &info);)
         scene_run_with_clients(s, 5 * MS);
     storm_fault_end_all(s);
+    if (!is_calm && lacks_tie_breaker(s, wrong, region))
+        delete_row(wrong, &w); /* in place of an administrator, who must choose */
     storm_check_settles(s, "after a copy beside a wrong row");
 
     bool may_spread = !is_calm && count_unconfirmed(s) != unconfirmed;
@@ -107,8 +130,7 @@ void storm_scene_copy_wrong_row(struct storm *s)
         bool is_right = m != wrong && !(m == receiver && may_spread);
         if (is_right && !has_spread && region_stats(m->regions)->outvoted > 0)
             storm_fail(s, "store %u has the right rows, and was outvoted", (unsigned)m->id);
-        must(storage_delete_range(m->storage, &w.range, NULL));
-        must(storage_flush(m->storage, NULL));
+        delete_row(m, &w);
     }
     s->result->counts.wrong_rows++;
     buf_free(&w.key);

@@ -346,7 +346,7 @@ struct storm {
         uint64_t region, store;
     } muted;
     uint64_t heals_at_ns;        /* until then no leader learns that a member is damaged */
-    bool lacks_whole;            /* the only whole replica of a region may be cut off */
+    bool lacks_whole;            /* the only whole replica of a region may be cut off, or hang */
     struct storm_filter *filter; /* belongs to the current scene; NULL: none */
     /* [from][to]: when the last byte has left a link with a limited bandwidth */
     uint64_t busy_until[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];

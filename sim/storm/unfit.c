@@ -29,6 +29,10 @@ static void hang_engine(struct storm_machine *m)
     storm_service_set_limits(m, limits);
     sim_world_stall_lane(m->world, ENV_LANE_APPLY, HANGS_NS);
     m->unfit = STORM_ENGINE_HANGS;
+    /* It applies no split. So a right half may exist only on a damaged store, which serves it as the last resort. */
+    for (unsigned i = 0; i < m->storm->draw.stores; i++)
+        if (&m->storm->machines[i] != m && m->storm->machines[i].is_damaged)
+            m->storm->lacks_whole = true;
 }
 
 /* Each store gets another error. Stores whose clocks jump together would accept the new time. */
