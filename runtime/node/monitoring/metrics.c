@@ -175,9 +175,11 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
           (double)v->committed);
     gauge(s, "flotilla_region_applied_index", "applied log entries, summed over the regions",
           (double)v->applied);
-    gauge(s, "flotilla_region_bytes", "estimated size of the rows of all regions here",
+    gauge(s, "flotilla_region_bytes",
+          "size of all regions here, with old rows that are not compacted yet",
           (double)v->approx_bytes);
-    gauge(s, "flotilla_region_keys", "estimated number of keys in all regions here",
+    gauge(s, "flotilla_region_keys",
+          "rough number of keys in all regions here, also of internal and old rows",
           (double)v->approx_keys);
     counter(s, "flotilla_region_reads_total", "keys read", v->reads);
     counter(s, "flotilla_region_writes_total", "commands applied", v->writes);
