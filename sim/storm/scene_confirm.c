@@ -69,8 +69,8 @@ static struct storm_machine *choose_receiver(struct storm *s, const struct regio
     return scene_count_voters(info) >= 3 && scene_learner_of(s, info) == NULL ? receiver : NULL;
 }
 
-/* Returns true if fewer than two voters with right rows can catch up from the log of `wrong`. Then nobody can outvote it,
- * and the snapshots that they need are disputed. */
+/* Returns true if fewer than two voters with right rows can catch up from the log of `wrong`. Then nobody can
+ * outvote it, and the snapshots that they need are disputed. */
 static bool lacks_tie_breaker(struct storm *s, struct storm_machine *wrong, uint64_t region)
 {
     struct region_info info, other;
