@@ -90,7 +90,8 @@ static bool is_measurement_old(const struct region *r)
  * burst, such as a large deletion, the rate stays high for minutes. */
 static bool is_quiet(const struct region *r)
 {
-    if ((r->rs->ticks - r->ticks.last_entry) * r->rs->ticker.period_ns > CHECK_NS)
+    if (r->ticks.last_entry != 0 &&
+        (r->rs->ticks - r->ticks.last_entry) * r->rs->ticker.period_ns > CHECK_NS)
         return true;
     return r->load.writes_per_s < QUIET_MAX &&
            (!region_is_being_written(r) || is_measurement_old(r));
