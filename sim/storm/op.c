@@ -37,8 +37,8 @@ void storm_op_end(struct storm_op *op)
 
 static void check_no_loss(const struct storm_op *op, err_t rc)
 {
-    if (!op->machine->dead &&
-        ((rc == ERR_DATA_LOSS && !op->client->storm->lacks_whole) || rc == ERR_CORRUPTION))
+    bool is_last_resort = op->client->storm->lacks_whole && op->machine->is_damaged;
+    if (!op->machine->dead && ((rc == ERR_DATA_LOSS && !is_last_resort) || rc == ERR_CORRUPTION))
         storm_fail(op->client->storm, "store %u answers %s, although a replica is whole",
                    (unsigned)op->machine->id, err_name(rc));
 }

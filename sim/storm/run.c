@@ -139,6 +139,7 @@ static void run_storm(struct storm *s)
 static void check_everything(struct storm *s, const char *when)
 {
     storm_check_settles(s, when);
+    s->lacks_whole = false;
     for (uint64_t store = 1; store <= s->draw.stores; store++) {
         storm_change_leaders(s, store);
         storm_check_settles(s, when);
@@ -189,7 +190,6 @@ static void end_long(struct storm *s)
         storm_txns_finish(s);
     }
     check_everything(s, "after the storm");
-    s->lacks_whole = false;
     if (s->txns == NULL) /* scenes have only plain requests */
         storm_scene_play_some(s);
     for (unsigned i = 0; i < 2 && s->draw.damaged_store != 0;
@@ -198,7 +198,6 @@ static void end_long(struct storm *s)
     if (s->draw.bad_block_every_ns != 0) {
         storm_scene_damage_two(s);
         check_everything(s, "after damage to two stores");
-        s->lacks_whole = false;
     }
     storm_scene_restart_one(s);
     storm_check_settles(s, "after a restart of one store");

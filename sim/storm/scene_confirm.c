@@ -69,8 +69,8 @@ static struct storm_machine *choose_receiver(struct storm *s, const struct regio
     return scene_count_voters(info) >= 3 && scene_learner_of(s, info) == NULL ? receiver : NULL;
 }
 
-/* Returns true if fewer than two voters with right rows can catch up from the log of `wrong`. Then nobody can
- * outvote it, and the snapshots that they need are disputed. */
+/* Returns true if only one voter with right rows can catch up from the log of `wrong`. The two cannot outvote each
+ * other, and the snapshots that the other voters need are disputed. */
 static bool lacks_tie_breaker(struct storm *s, struct storm_machine *wrong, uint64_t region)
 {
     struct region_info info, other;
@@ -81,7 +81,7 @@ static bool lacks_tie_breaker(struct storm *s, struct storm_machine *wrong, uint
         following += p->voter && p->store != wrong->id &&
                      scene_find_replica(&s->machines[p->store - 1], region, &other) &&
                      other.last + 1 >= info.first;
-    return following < 2;
+    return following == 1;
 }
 
 static void delete_row(struct storm_machine *m, const struct wrong_row *w)
@@ -122,10 +122,10 @@ void storm_scene_copy_wrong_row(struct storm *s)
 
     bool may_spread = !is_calm && count_unconfirmed(s) != unconfirmed;
     bool has_spread = has_row(receiver, &w);
-    if (has_spread && !may_spread)
-        storm_fail(s, "region %llu: a wrong row of store %u was copied to store %u",
-                   (unsigned long long)region, (unsigned)wrong->id, (unsigned)receiver->id);
     for (struct storm_machine *m = s->machines; m < s->machines + s->draw.stores; m++) {
+        if (m != wrong && !may_spread && has_row(m, &w))
+            storm_fail(s, "region %llu: a wrong row of store %u was copied to store %u",
+                       (unsigned long long)region, (unsigned)wrong->id, (unsigned)m->id);
         /* the receiver of an unconfirmed copy may have been outvoted and healed by now */
         bool is_right = m != wrong && !(m == receiver && may_spread);
         if (is_right && !has_spread && region_stats(m->regions)->outvoted > 0)
