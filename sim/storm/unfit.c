@@ -255,6 +255,17 @@ static bool cannot_heal(struct storm *s, uint64_t region, uint64_t store)
            region_info(s->machines[store - 1].regions, region, &info) == ERR_OK && info.damaged;
 }
 
+/* Returns true if the leader's engine hangs, and has not applied the change that made the peer a voter. */
+static bool is_unknown_voter(const struct storm_leader *l, raft_id peer)
+{
+    if (l == NULL || l->machine->unfit != STORM_ENGINE_HANGS)
+        return false;
+    for (size_t i = 0; i < l->info.peer_count; i++)
+        if (l->info.peers[i].id == peer)
+            return !l->info.peers[i].voter;
+    return true;
+}
+
 /* Returns true if the leader is damaged, and all whole voters that follow it have hanging engines. */
 static bool whole_rows_hang(struct storm *s, const struct storm_leader *l)
 {
@@ -285,7 +296,8 @@ static bool is_excused(struct storm *s, const struct region_info *info)
         if (is_stuck(s, info, p))
             stuck++;
         else if (s->machines[p->store - 1].unfit == STORM_FIT &&
-                 !cannot_heal(s, info->id, p->store))
+                 !cannot_heal(s, info->id, p->store) &&
+                 !is_unknown_voter(leader_of(s, info->id), p->id))
             can_lead++;
     }
     return can_lead == 0 || 2 * stuck >= voters || whole_rows_hang(s, leader_of(s, info->id));
