@@ -264,6 +264,7 @@ local function switch_over(pair)
     local p = start(pair, 'stop-writes', first, { module = 'switchover', action = 'stop' })
     time = p:join() == 0 and p.result.time
     if time then break end
+    if attempt >= 3 then world:sleep(60000) end -- `backup follow` may be down, and unknown to the cluster
     if attempt == 1 and world:chance(0.5) then
       start(pair, 'resume', first, { module = 'switchover', action = 'resume', not_promoted = true }):join()
       world:sleep(25000) -- for a late request
