@@ -246,7 +246,9 @@ function checks.load(pair, backup_ms, promotes)
       has_later = has_later or range.to_ms > math.max(range.from_ms, promotes and backup_ms or loaded_ms)
       followed_ms = range.from_ms <= since_ms and range.to_ms > range.from_ms and math.min(range.to_ms, since_ms) or followed_ms
     end
-    pair.world:check(not (followed_ms and has_later) or has_any(followed_ms, math.huge, pair.first.losses, pair.damages, pair.first.lacks),
+    local first = pair.first
+    local still_lacks = first.lacks[1] and first:find 'old' and not pair.standby:find 'old' -- the load that had it was interrupted
+    pair.world:check(not (followed_ms and has_later) or still_lacks or has_any(followed_ms, math.huge, first.losses, pair.damages, first.lacks),
       'the standby loads the backup of %s, although no limit was reached and no data was lost', time(backup_ms))
     pair.world:count 'reloads'
   end
