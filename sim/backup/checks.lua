@@ -248,7 +248,8 @@ function checks.load(pair, backup_ms, promotes)
     end
     local first = pair.first
     local still_lacks = first.lacks[1] and first:find 'old' and not pair.standby:find 'old' -- the load that had it was interrupted
-    pair.world:check(not (followed_ms and has_later) or still_lacks or has_any(followed_ms, math.huge, first.losses, pair.damages, first.lacks),
+    pair.world:check(
+      not (followed_ms and has_later) or still_lacks or has_any(followed_ms, math.huge, first.losses, pair.damages, first.lacks),
       'the standby loads the backup of %s, although no limit was reached and no data was lost', time(backup_ms))
     pair.world:count 'reloads'
   end
