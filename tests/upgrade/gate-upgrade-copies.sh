@@ -18,6 +18,8 @@ restart() {
     cluster_start "$1" || die "node $1 does not start with $2"
 }
 has_ingested() { grep -qr external_sst_file --include='*.sst' "$gate_dir"; }
+# Looks during the move: the compaction of 0.4's range tombstones may rewrite the file soon afterwards.
+moves_as_files() { is_on 2 || true; has_ingested; }
 
 write_lone_region
 move_to 1
@@ -29,8 +31,8 @@ move_to 2 1
 restart 1 "$current"
 restart 2 "$current"
 gate_until 'the upgrade is final' "$current" cluster finalize
+gate_until 'the region moves as files' moves_as_files
 move_to 2
-has_ingested || die 'the region has not moved as files'
 restart 2 "$current"
 move_to 2 1
 gate_until 'the namespace is dropped' "$current" namespace drop large --yes
