@@ -247,7 +247,8 @@ function checks.load(pair, backup_ms, promotes)
       followed_ms = range.from_ms <= since_ms and range.to_ms > range.from_ms and math.min(range.to_ms, since_ms) or followed_ms
     end
     local first = pair.first
-    local still_lacks = first.lacks[1] and first:find 'old' and not pair.standby:find 'old' -- the load that had it was interrupted
+    -- The standby still lacks the namespace "old" if the load of a backup with that namespace was interrupted.
+    local still_lacks = first.lacks[1] and first:find 'old' and not pair.standby:find 'old'
     pair.world:check(
       not (followed_ms and has_later) or still_lacks or has_any(followed_ms, math.huge, first.losses, pair.damages, first.lacks),
       'the standby loads the backup of %s, although no limit was reached and no data was lost', time(backup_ms))
