@@ -2,7 +2,7 @@
 #
 # Layers are added from the bottom up; each names the layers below that it may see (cmake/layers.cmake).
 cmake_minimum_required(VERSION 3.25)
-project(flotilla VERSION 0.7.0 LANGUAGES C ASM)
+project(flotilla VERSION 0.8.0 LANGUAGES C ASM)
 
 if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE) # CMake's default would not optimise
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Release, RelWithDebInfo or Debug" FORCE)

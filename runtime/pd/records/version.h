@@ -73,6 +73,7 @@ enum {
     PD_VERSION_WRITE_STOP = 7,   /* earlier stores ignore a stop of writes */
     PD_VERSION_TENANTS =
         7, /* quotas; stores report batches over namespaces, and gateways their load */
+    PD_VERSION_PLACED = 8, /* writes to a namespace wait until its hard rules hold */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

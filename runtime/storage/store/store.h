@@ -68,7 +68,7 @@ struct storage_config {
 
 /* The version of the formats of log, rows and messages between stores. It grows with each change that older programs
  * cannot read. 1: the first release; 2: the second. */
-enum { STORAGE_VERSION = 7 };
+enum { STORAGE_VERSION = 8 };
 
 struct storage_ident {
     uint8_t cluster_id[STORAGE_CLUSTER_ID];
