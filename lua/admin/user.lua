@@ -34,6 +34,37 @@ local function change_right(verb)
   end
 end
 
+--- Imports the revocations, and then the users. In the result, `spared` says why the sender would have been locked out, and `left_out`
+--- lists the revocations that would cut off a store.
+---@param arguments table
+---@param host kv.Host
+---@return { users: integer?, spared: string?, left_out: string[]? }
+local function import(arguments, host)
+  local facts, revoked = host.call('user.check_import', { users = arguments.users }), {}
+  if facts.problem and not (arguments.only_revoked and facts.code == 'FAILED_PRECONDITION') then
+    error(('%s: %s'):format(facts.code, facts.problem), 0)
+  end
+  local lockout = not facts.stays_admin and not arguments.only_revoked
+    and ('you ("%s") are not an administrator among the imported users'):format(facts.sender) or nil
+  for _, item in ipairs(facts.revoked) do
+    if item.is_of_sender then lockout = ('your certificate ("%s") is among the imported revocations'):format(facts.sender) end
+    revoked[#revoked + 1] = not item.is_of_sender and { name = item.name, serial = item.serial, time_ms = item.time_ms } or nil
+  end
+  if lockout and not arguments.spare_sender then
+    error(("FAILED_PRECONDITION: %s, so you would be locked out: use an administrator's certificate"):format(lockout), 0)
+  end
+  local result = { spared = lockout }
+  if arguments.check then return result end
+  local sets_users = not arguments.only_revoked and (facts.has_users or arguments.replace)
+  if sets_users and not arguments.replace and host.call('user.list')[1] then
+    error('FAILED_PRECONDITION: the cluster has users already, and an import replaces them only if it is told to', 0)
+  end
+  local left_out = revoked[1] and host.call('cert.import', { revoked = revoked }).left_out or {}
+  result.left_out = left_out[1] and left_out
+  result.users = sets_users and host.call('user.import', arguments).users or nil
+  return result
+end
+
 ---@type kv.Verb[]
 return {
   {
@@ -108,9 +139,16 @@ opened with the old password lose all rights.
       end,
     },
   },
-  { name = 'user.export', doc = 'All users with their password hashes, for a backup.', command = false },
+  { name = 'user.export', doc = 'All users with their password hashes, and the revoked certificates, for a backup.', command = false },
   {
-    name = 'user.import', doc = 'Imports users into a cluster that has no users.', example = 'user.import users=FILE', command = false,
-    args = { { name = 'users', type = 'string', required = true, doc = 'what user.export has returned, as JSON' } },
+    name = 'user.import', doc = 'Imports users and revoked certificates.', example = 'user.import users=FILE', command = false,
+    args = {
+      { name = 'users', type = 'string', required = true, doc = 'what user.export has returned, as JSON' },
+      { name = 'replace', type = 'boolean', doc = 'they replace the users that the cluster has' },
+      { name = 'only_revoked', type = 'boolean', doc = 'imports only the revocations' },
+      { name = 'spare_sender', type = 'boolean', doc = 'you remain an administrator, and your certificate remains valid' },
+      { name = 'check', type = 'boolean', doc = 'changes nothing, and only fails if the users cannot be had, or would lock you out' },
+    },
+    run = import,
   },
 }

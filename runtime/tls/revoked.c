@@ -26,6 +26,12 @@ static int64_t seconds_of(const ASN1_TIME *time)
     return time != NULL && ASN1_TIME_to_tm(time, &tm) == 1 ? timegm(&tm) : 0;
 }
 
+/* A certificate is valid from TLS_CLOCK_DIFFERENCE seconds before it is made. */
+static int64_t time_made(const X509 *certificate)
+{
+    return seconds_of(X509_get0_notBefore(certificate)) + TLS_CLOCK_DIFFERENCE;
+}
+
 /* ---- Checking a certificate ---- */
 
 /* True if the list that tls_revoke() has set contains the certificate, by its serial number or its name. An entry with
@@ -33,8 +39,7 @@ static int64_t seconds_of(const ASN1_TIME *time)
 static bool is_in_revocations(const struct tls *tls, X509 *certificate)
 {
     char name[65], serial[41];
-    /* a certificate is valid from TLS_CLOCK_DIFFERENCE seconds before it is made */
-    int64_t made = seconds_of(X509_get0_notBefore(certificate)) + TLS_CLOCK_DIFFERENCE;
+    int64_t made = time_made(certificate);
     /* authorities are exempt: revoking a user must not revoke an authority that has the same name */
     if (tls->revocation_count == 0 || X509_check_ca(certificate) > 0)
         return false;
@@ -90,6 +95,22 @@ void tls_own_serial(const struct tls *tls, char ret[41])
     ret[0] = '\0';
     if (own != NULL)
         tls_serial(own, ret, 41);
+}
+
+bool tls_peer_has_shown(const struct tls *tls, const char *address, const char *serial)
+{
+    char shown[41];
+    X509 *certificate = tls_streams_find_certificate(tls, address);
+    if (certificate != NULL)
+        tls_serial(certificate, shown, sizeof shown);
+    return certificate != NULL && strcmp(shown, serial) == 0;
+}
+
+int64_t tls_certificate_made(const struct tls *tls, const char *address)
+{
+    const X509 *certificate =
+        address != NULL ? tls_streams_find_certificate(tls, address) : own_certificate(tls);
+    return certificate != NULL ? time_made(certificate) : 0;
 }
 
 bool tls_revokes_own(const struct tls *tls, const struct tls_revocation *r)

@@ -792,23 +792,19 @@ void tls_stream_cancel(struct tls_stream *s)
     tls_stream_close(&s->base);
 }
 
-bool tls_peer_has_shown(const struct tls *tls, const char *address, const char *serial)
+X509 *tls_streams_find_certificate(const struct tls *tls, const char *address)
 {
-    char shown[41] = "";
     list_for_each(node, &tls->streams) {
         const struct tls_stream *s = container_of(node, struct tls_stream, link);
         struct env_peer peer;
-        X509 *certificate = s->state == OPEN ? SSL_get1_peer_certificate(s->ssl) : NULL;
-        if (certificate != NULL)
-            tls_serial(certificate, shown, sizeof shown);
-        X509_free(certificate);
-        if (certificate == NULL || strcmp(shown, serial) != 0)
+        X509 *certificate = s->state == OPEN ? SSL_get0_peer_certificate(s->ssl) : NULL;
+        if (certificate == NULL)
             continue;
         env_stream_peer(s->under, &peer);
         if (strcmp(peer.address, address) == 0)
-            return true;
+            return certificate;
     }
-    return false;
+    return NULL;
 }
 
 void tls_streams_end_refused(struct tls *tls)

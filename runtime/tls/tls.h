@@ -106,6 +106,9 @@ void tls_own_serial(const struct tls *tls, char ret[41]);
 /* Returns true if the peer at `address` (as in struct env_peer) has shown the certificate with this serial number, on a
  * connection that is still open. */
 bool tls_peer_has_shown(const struct tls *tls, const char *address, const char *serial);
+/* Returns when the certificate was made that this peer has shown, as tls_revocation.until counts it. `address` NULL:
+ * this node's own certificate. 0: there is no such certificate. */
+int64_t tls_certificate_made(const struct tls *tls, const char *address);
 
 /* Returns the reason for the last refusal of an encrypted connection, by either side; "": there was none, or this node
  * has connected to a server since then. */

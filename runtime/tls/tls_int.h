@@ -182,6 +182,8 @@ struct env_stream *tls_stream_accept(struct tls *tls, struct env_stream *under, 
 /* Begins the handshake of a client over the TCP stream `under`. Later calls tls_connect_end(), or tls_connect_failed()
  * if the handshake has failed. */
 void tls_stream_connect(struct tls_connect *c, struct env_stream *under);
+/* Returns the certificate that the peer at `address` has shown on an open connection, which owns it; NULL: none. */
+X509 *tls_streams_find_certificate(const struct tls *tls, const char *address);
 /* Ends open connections whose peer has shown a revoked certificate, or one of an authority that was removed. */
 void tls_streams_end_refused(struct tls *tls);
 /* Cancels an attempt to connect during its handshake. */

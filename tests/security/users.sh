@@ -286,5 +286,18 @@ run 0 "$f" --certs "$tmp/ida" cert revoke kim
 until_says true "$f" --certs "$tmp/ida" console --eval "metrics('flotilla_script_sessions')[1].value == 1"
 wait $console
 run 1 grep deadline "$tmp/console.err"
+
+case_of 'revocations are imported with the users, and cut off neither the sender nor a store'
+as() { "$f" --certs "$tmp/$1" "${@:2}"; }
+import() { as "$1" admin user.import "users=$(jq tojson "$tmp/users.json")" "${@:2}"; }
+as ida admin user.export -o json | jq '.revoked += [{ name: "10.99.0.1:7700", time_ms: 4e12 }]' >"$tmp/users.json"
+run 0 as ida cert unrevoke kim
+until_does as kim status
+run 1 import kim && errs 'locked out'
+run 0 import kim spare_sender=true
+run 0 as kim cert revoked -o json && says 10.99.0.1:7700
+[[ $out != *2096* && $out != *kim* ]] || failed "a revocation covers a certificate that is in use: $out"
+run 0 import ida
+until_says revoked sh -c "'$f' --certs '$tmp/kim' status 2>&1"
 node_stop || failed 'the node did not stop cleanly'
 finish

@@ -103,9 +103,10 @@ local READERS = {
     return status and all
   end,
 }
-READERS.namespace_pauses = READERS.replicas
+READERS.revoked, READERS.namespace_pauses = READERS.users, READERS.replicas
 local SUBJECTS = {
-  users = 'a user or a right', ['revision|'] = 'the policy', replicas = 'a number of replicas', namespace_pauses = 'a pause',
+  users = 'a user or a right', revoked = 'a revocation', ['revision|'] = 'the policy', replicas = 'a number of replicas',
+  namespace_pauses = 'a pause',
 }
 
 ---@param change repository.SettingRow

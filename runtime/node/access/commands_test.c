@@ -123,6 +123,8 @@ static const struct {
     { "token.revoke", "a" },
     { "store.known", "awrpoyub" },
     { "user.import", "a" },
+    { "user.check_import", "a" },
+    { "cert.import", "a" },
     { "user.create", "a" },
     { "user.remove", "a" },
     { "user.grant", "a" },

@@ -246,16 +246,28 @@ static err_t refuse_own_certificate(struct err *e)
                    "user");
 }
 
-err_t node_revoked_check_not_own(const struct node *n, const struct value *arguments, struct err *e)
+static bool revokes_sender(const struct node *n, const struct pd_revocation *entry,
+                           struct node_sender sender)
 {
-    char serial[PD_REVOKED_SERIAL + 1], address[sizeof(struct env_peer){ 0 }.address];
-    struct node_sender sender = node_access_sender(arguments);
-    if (n->options.tls == NULL || sender.kind != NODE_SENDER_USER ||
-        !read_serial(value_get_bytes(arguments, "serial", BYTES("")), serial))
-        return ERR_OK;
+    char address[sizeof(struct env_peer){ 0 }.address];
+    if (n->options.tls == NULL || sender.kind != NODE_SENDER_USER)
+        return false;
     snprintf(address, sizeof address, "%.*s", (int)sender.address.len,
              (const char *)sender.address.data);
-    return tls_peer_has_shown(n->options.tls, address, serial) ? refuse_own_certificate(e) : ERR_OK;
+    if (entry->serial[0] != '\0')
+        return tls_peer_has_shown(n->options.tls, address, entry->serial);
+    int64_t made = tls_certificate_made(n->options.tls, address);
+    return bytes_equal(sender.name, BYTES(entry->name)) && made != 0 &&
+           made <= to_tls_revocation(entry).until;
+}
+
+err_t node_revoked_check_not_own(const struct node *n, const struct value *arguments, struct err *e)
+{
+    struct pd_revocation entry = { 0 };
+    return read_serial(value_get_bytes(arguments, "serial", BYTES("")), entry.serial) &&
+                   revokes_sender(n, &entry, node_access_sender(arguments))
+               ? refuse_own_certificate(e)
+               : ERR_OK;
 }
 
 /* Refuses to revoke a certificate that a store uses, or the sender's own name. */
@@ -400,4 +412,79 @@ NODE_CLUSTER_COMMAND(cert_revoked)
     for (size_t i = 0; i < all->count; i++)
         put_revocation(&all->items[i], value_add(ret));
     return ERR_OK;
+}
+
+/* ---- Backups ---- */
+
+void node_revoked_export(const struct node *n, struct value *ret)
+{
+    const struct pd_revoked *all = pd_revoked_get(n->pd);
+    value_put_list(ret);
+    for (const struct pd_revocation *r = all->items; r < all->items + all->count; r++) {
+        struct value *item = value_add_map(ret);
+        bool by_number = r->serial[0] != '\0';
+        value_set_text(item, by_number ? "serial" : "name", by_number ? r->serial : r->name);
+        value_set_number(item, "time_ms", (double)r->time_ms);
+    }
+}
+
+static err_t read_exported(const struct node *n, const struct value *item,
+                           struct pd_revocation *ret, struct err *e)
+{
+    err_t rc = read_revocation(n, item, ret, e);
+    ret->time_ms = value_get_u64(item, "time_ms", ret->time_ms);
+    return rc;
+}
+
+err_t node_revoked_check_import(const struct node *n, const struct value *list,
+                                struct node_sender sender, struct value *ret, struct err *e)
+{
+    value_put_list(ret);
+    for (const struct value *item = list->items; item < list->items + list->count; item++) {
+        struct pd_revocation entry;
+        err_t rc = read_exported(n, item, &entry, e);
+        if (rc != ERR_OK)
+            return rc;
+        struct value *copy = value_add(ret);
+        value_put_copy(copy, item);
+        value_set_bool(copy, "is_of_sender", revokes_sender(n, &entry, sender));
+    }
+    return ERR_OK;
+}
+
+/* A store of this cluster may have the address of one that the other cluster has revoked. Then the revocation must end
+ * before this store's certificate was made. Returns false if that time is not known. */
+static bool spare_stores(const struct node *n, struct pd_revocation *entry)
+{
+    uint64_t store = n->options.tls != NULL ? find_store_that_uses(n->revoked, entry) : 0;
+    if (store == 0 || entry->serial[0] != '\0')
+        return store == 0;
+    int64_t made = store == n->node_id ? tls_certificate_made(n->options.tls, NULL) : 0;
+    for (size_t i = 0; made == 0 && i < n->revoked->count; i++)
+        if (n->revoked->members[i].store == store)
+            made = tls_certificate_made(n->options.tls, n->revoked->members[i].peer.address);
+    if (made > 0 && entry->time_ms >= (uint64_t)made * 1000)
+        entry->time_ms = (uint64_t)made * 1000 - 1;
+    return made > 0;
+}
+
+NODE_CLUSTER_COMMAND(cert_import)
+{
+    const struct value *list = value_get(arguments, "revoked");
+    value_put_map(ret);
+    struct value *left_out = value_set_list(ret, "left_out");
+    err_t rc = ERR_OK;
+    for (size_t i = 0; rc == ERR_OK && list != NULL && list->kind == VALUE_LIST && i < list->count;
+         i++) {
+        struct pd_revocation entry;
+        rc = read_exported(n, &list->items[i], &entry, e);
+        if (rc == ERR_OK && !spare_stores(n, &entry))
+            value_put_text(value_add(left_out),
+                           entry.serial[0] != '\0' ? entry.serial : entry.name);
+        else if (rc == ERR_OK && !pd_revoked_covers(pd_revoked_get(n->pd), &entry))
+            rc = pd_revoke(n->pd, &entry, e);
+    }
+    *durable = true;
+    node_pd_service_wake_all(n);
+    return rc;
 }

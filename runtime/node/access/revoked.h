@@ -6,6 +6,7 @@
  * removal checks whether the cluster can do without it. */
 #pragma once
 
+#include "access.h"
 #include "base/value.h"
 #include "env/env.h"
 
@@ -28,5 +29,12 @@ MUST_USE err_t node_revoked_check_not_own(const struct node *n, const struct val
  * be revoked, so nobody could revoke the gateway by its name. Call it on the PD leader. */
 MUST_USE err_t node_revoked_check_gateway_name(const struct node *n, const char *name,
                                                struct err *e);
+/* Sets `ret` to a list of { name or serial, time_ms }, which cert.import takes. Call it on the PD leader. */
+void node_revoked_export(const struct node *n, struct value *ret);
+/* Checks such a list, and copies it to `ret`. Each item gets `is_of_sender`: it revokes the sender's certificate. Call
+ * it on the node that the sender is connected to. ERR_INVALID_ARGUMENT: the list is malformed. */
+MUST_USE err_t node_revoked_check_import(const struct node *n, const struct value *list,
+                                         struct node_sender sender, struct value *ret,
+                                         struct err *e);
 /* Makes this node refuse all certificates that it knows to be revoked. */
 void node_revoked_apply(const struct node *n);

@@ -198,8 +198,9 @@ static err_t read_import(struct change_op *op, const struct value *arguments, st
     if (rc == ERR_OK)
         rc = pd_check_version(n->pd, PD_VERSION_PASSWORDS, e);
     if (rc == ERR_OK)
-        rc = node_users_parse(n, value_get_bytes(arguments, NODE_AUDIT_USERS_ARG, BYTES("")),
-                              &op->imported, e);
+        rc = node_users_parse(n, arguments, &op->imported, e);
+    op->change.replaces = value_get_bool(arguments, "replace", false);
+    op->change.keeps_caller = value_get_bool(arguments, "spare_sender", false);
     op->change.imported = buf_bytes(&op->imported);
     return rc;
 }

@@ -3,14 +3,19 @@
  *   { name, rights, keys = { { namespace, write, prefix } }, password_hash, apps = { { namespace, right } } }
  *
  * Namespaces are copied by name, because their ids differ in another cluster. `apps` is apart from `keys`, where an
- * earlier version would take its rights for `read`. */
+ * earlier version would take its rights for `read`.
+ *
+ * What is not about one user, the list `revoked`, goes where release 0.7 overlooks it: into the first user. If there
+ * are no users, the copy is a map with only that field, instead of an empty list. */
 #include "users_copy.h"
 
 #include "access.h"
+#include "audit.h"
 #include "dispatcher/row.h"
 #include "node_int.h"
 #include "cluster/pd_client.h"
 #include "pd/version.h"
+#include "revoked.h"
 
 #define ALL "*" /* stands for all namespaces */
 
@@ -71,7 +76,12 @@ NODE_CLUSTER_COMMAND(user_export)
     for (size_t i = 0; i < users.count && rc == ERR_OK; i++)
         rc = put_user(n, &users.items[i], value_add(ret), e);
     pd_users_free(&users);
-    return rc;
+    if (rc != ERR_OK || pd_revoked_get(n->pd)->count == 0)
+        return rc;
+    if (ret->count == 0)
+        value_put_map(ret);
+    node_revoked_export(n, value_set(ret->kind == VALUE_MAP ? ret : &ret->items[0], "revoked"));
+    return ERR_OK;
 }
 
 /* ---- Reading ---- */
@@ -152,19 +162,38 @@ static err_t add_users(struct pd_users *users, const struct value *list, bool ad
     return rc;
 }
 
-err_t node_users_parse(const struct node *n, struct bytes text, struct buf *ret, struct err *e)
+static err_t parse_copy(const struct value *arguments, struct value **ret, struct err *e)
 {
-    struct value *list;
+    err_t rc = value_from_json(value_get_bytes(arguments, NODE_AUDIT_USERS_ARG, BYTES("")), ret, e);
+    if (rc != ERR_OK || (*ret)->kind == VALUE_LIST || (*ret)->kind == VALUE_MAP)
+        return rc;
+    value_free(*ret);
+    return err_set(e, ERR_INVALID_ARGUMENT, "expected a JSON list of users");
+}
+
+static const struct value *users_of(const struct value *copy)
+{
+    return copy->kind == VALUE_LIST ? copy : list_of(copy, "users");
+}
+
+/* Returns the map with the fields that are not about one user. */
+static const struct value *common_of(const struct value *copy)
+{
+    return copy->kind == VALUE_LIST && copy->count > 0 ? &copy->items[0] : copy;
+}
+
+err_t node_users_parse(const struct node *n, const struct value *arguments, struct buf *ret,
+                       struct err *e)
+{
+    struct value *copy;
     struct pd_users users = { 0 };
-    err_t rc = value_from_json(text, &list, e);
+    err_t rc = parse_copy(arguments, &copy, e);
     if (rc != ERR_OK)
         return rc;
-    if (list->kind != VALUE_LIST)
-        rc = err_set(e, ERR_INVALID_ARGUMENT, "expected a JSON list of users");
-    else
-        /* administrators first, because pd_users_create() makes the first user an administrator */
-        rc = add_users(&users, list, /* admins */ true, e);
-    if (rc == ERR_OK && users.count == 0)
+    const struct value *list = users_of(copy);
+    /* administrators first, because pd_users_create() makes the first user an administrator */
+    rc = add_users(&users, list, /* admins */ true, e);
+    if (rc == ERR_OK && users.count == 0 && list->count > 0)
         rc = err_set(e, ERR_INVALID_ARGUMENT, "there is no administrator among the users");
     if (rc == ERR_OK)
         rc = add_users(&users, list, /* admins */ false, e);
@@ -175,7 +204,37 @@ err_t node_users_parse(const struct node *n, struct bytes text, struct buf *ret,
             rc = pd_check_version(n->pd, PD_VERSION_BACKUP_RIGHT, e);
     if (rc == ERR_OK)
         pd_users_put(ret, &users);
-    value_free(list);
+    value_free(copy);
     pd_users_free(&users);
     return rc;
+}
+
+/* The command user.check_import: the facts that only the sender's node has. */
+node_command_describe node_users_check_import;
+struct value *node_users_check_import(struct node *n, const struct value *arguments)
+{
+    struct value *ret = value_new(VALUE_MAP), *copy;
+    struct node_sender sender = node_access_sender(arguments);
+    struct err e = { 0 };
+    err_t rc = parse_copy(arguments, &copy, &e);
+    if (rc == ERR_OK) {
+        const struct value *list = users_of(copy);
+        bool has_users = list->count > 0, stays = !has_users || sender.kind == NODE_SENDER_TRUSTED;
+        for (const struct value *user = list->items; user < list->items + list->count; user++)
+            stays |= is_admin(user) &&
+                     bytes_equal(value_get_bytes(user, "name", BYTES("")), sender.name);
+        value_put_bytes(value_set(ret, "sender"), sender.name);
+        value_set_bool(ret, "has_users", has_users);
+        value_set_bool(ret, "stays_admin", stays);
+        rc = node_revoked_check_import(n, list_of(common_of(copy), "revoked"), sender,
+                                       value_set(ret, "revoked"), &e);
+        if (rc == ERR_OK && has_users)
+            rc = node_access_check_first_users(n, arguments, &e);
+        value_free(copy);
+    }
+    if (rc != ERR_OK) {
+        value_set_text(ret, "code", err_name(rc));
+        value_set_text(ret, "problem", e.msg);
+    }
+    return ret;
 }

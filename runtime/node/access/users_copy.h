@@ -2,12 +2,12 @@
 #pragma once
 
 #include "base/buf.h"
-#include "base/err.h"
+#include "base/value.h"
 
 struct node;
 
-/* Reads the JSON that user.export has returned, and appends the users to `ret` as a pd.Users. ERR_INVALID_ARGUMENT: the
- * JSON is malformed, or has no administrator; ERR_ALREADY_EXISTS: two users have the same name; ERR_NOT_FOUND: a
- * namespace does not exist. */
-MUST_USE err_t node_users_parse(const struct node *n, struct bytes text, struct buf *ret,
-                                struct err *e);
+/* Reads the argument `users`, the JSON that user.export has returned, and appends the users to `ret` as a pd.Users.
+ * ERR_INVALID_ARGUMENT: the JSON is malformed, or has users but no administrator; ERR_ALREADY_EXISTS: two users have the
+ * same name; ERR_NOT_FOUND: a namespace does not exist. */
+MUST_USE err_t node_users_parse(const struct node *n, const struct value *arguments,
+                                struct buf *ret, struct err *e);

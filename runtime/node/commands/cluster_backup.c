@@ -10,6 +10,7 @@
 #include "pd/archive.h"
 #include "pd/last_backup.h"
 #include "pd/paused.h"
+#include "pd/redis_options.h"
 #include "pd/version.h"
 
 static void set_time(struct value *map, const char *name, uint64_t ms)
@@ -49,6 +50,7 @@ static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
     value_set_text(ret, "state", archive->state);
     value_set_number(ret, "reported_ms", (double)archive->reported_ms);
     value_set_bool(ret, "can_register", pd_version(n->pd) >= PD_VERSION_REPOSITORIES);
+    value_set_text(ret, "event_classes", pd_get_event_classes(n->pd));
     storage_namespaces(n->store, add_settings,
                        &(struct settings){ n->pd, value_set_list(ret, "namespaces") });
     err_t rc = pd_last_backup_marks(n->pd, &marks, e);

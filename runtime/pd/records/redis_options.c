@@ -45,3 +45,8 @@ err_t pd_set_event_classes(struct pd *pd, struct bytes classes, uint64_t *versio
     pd->redis = o;
     return ERR_OK;
 }
+
+const char *pd_get_event_classes(const struct pd *pd)
+{
+    return pd->redis.event_classes;
+}

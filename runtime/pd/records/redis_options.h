@@ -19,3 +19,4 @@ struct pd;
  * the errors of pd_check_version(). */
 MUST_USE err_t pd_set_event_classes(struct pd *pd, struct bytes classes, uint64_t *version,
                                     struct err *e);
+const char *pd_get_event_classes(const struct pd *pd); /* on the PD leader */

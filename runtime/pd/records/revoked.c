@@ -64,6 +64,12 @@ err_t pd_revoked_remove(struct pd_revoked *r, const struct pd_revocation *one, s
     return ERR_OK;
 }
 
+bool pd_revoked_covers(const struct pd_revoked *r, const struct pd_revocation *one)
+{
+    const struct pd_revocation *known = find(r, one);
+    return known != NULL && (one->serial[0] != '\0' || known->time_ms >= one->time_ms);
+}
+
 /* ---- The record ---- */
 
 static PbRevoked *to_message(const struct pd_revoked *r, struct arena *arena)
@@ -128,6 +134,11 @@ err_t pd_revoke(struct pd *pd, const struct pd_revocation *one, struct err *e)
 {
     err_t rc = pd_check_version(pd, PD_VERSION_REVOKED, e);
     return rc == ERR_OK ? change_list(pd, one, pd_revoked_add, e) : rc;
+}
+
+const struct pd_revoked *pd_revoked_get(const struct pd *pd)
+{
+    return &pd->revoked;
 }
 
 uint64_t pd_revoked_version(const struct pd *pd)

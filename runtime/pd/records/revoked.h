@@ -38,7 +38,10 @@ MUST_USE err_t pd_revoked_add(struct pd_revoked *r, const struct pd_revocation *
  * none. */
 MUST_USE err_t pd_revoked_remove(struct pd_revoked *r, const struct pd_revocation *one,
                                  struct err *e);
+/* Returns true if adding `one` would revoke no further certificate. */
+bool pd_revoked_covers(const struct pd_revoked *r, const struct pd_revocation *one);
 
 struct pd;
-/* Returns the version of the PD leader's list, with changes that are not durable yet. */
-uint64_t pd_revoked_version(const struct pd *pd);
+/* Returns the PD leader's list, with changes that are not durable yet. */
+const struct pd_revoked *pd_revoked_get(const struct pd *pd);
+uint64_t pd_revoked_version(const struct pd *pd); /* of that list */

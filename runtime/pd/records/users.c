@@ -75,31 +75,45 @@ static err_t check_caller(const struct pd_users *u, const struct pd_change *c, s
     return ERR_OK;
 }
 
-/* Sets all users of a cluster that has none. A caller who is not trusted must be an administrator among the imported
- * users. Otherwise the import would lock the caller out. */
+/* Makes the caller an administrator among the `new` users. One who is not among them keeps the old password. */
+static err_t keep_caller(struct pd_users *new, const struct pd_users *old, struct bytes name,
+                         struct err *e)
+{
+    const struct pd_user *before = pd_users_find(old, name);
+    err_t rc = ERR_OK;
+    if (pd_users_find(new, name) == NULL) {
+        rc = pd_users_create(new, name, e);
+        if (rc == ERR_OK && before != NULL && before->password.len > 0)
+            rc = pd_users_set_password(new, name, before->password, e);
+    }
+    return rc == ERR_OK ? pd_users_grant(new, name, PD_RIGHT_ADMIN, /* grant */ NULL, e) : rc;
+}
+
+/* Sets all users. A caller who is not trusted must be an administrator among them. Otherwise the import would lock the
+ * caller out. */
 static err_t import_users(struct pd_users *u, const struct pd_change *c, struct err *e)
 {
     struct pd_users new;
-    if (u->count > 0)
-        return err_set(
-            e, ERR_FAILED_PRECONDITION,
-            "the cluster has users already: users can only be imported into a cluster that "
-            "has none, so remove them first (flotilla user remove)");
+    if (u->count > 0 && !c->replaces)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "the cluster has users already, and an import replaces them only if it is "
+                       "told to");
     err_t rc = pd_users_read(c->imported, &new, e);
     if (rc != ERR_OK)
         return rc;
     const struct pd_user *caller = pd_users_find(&new, c->by);
-    if (!c->is_trusted && (caller == NULL || (caller->rights & PD_RIGHT_ADMIN) == 0)) {
-        pd_users_free(&new);
-        return err_set(
-            e, ERR_FAILED_PRECONDITION,
-            "you (\"%.*s\") are not an administrator among the imported users, and would be locked "
-            "out: use an administrator's certificate",
-            (int)c->by.len, (const char *)c->by.data);
-    }
-    pd_users_free(u);
-    *u = new;
-    return ERR_OK;
+    if (!c->is_trusted && new.count > 0 &&
+        (caller == NULL || (caller->rights & PD_RIGHT_ADMIN) == 0))
+        rc = c->keeps_caller
+                 ? keep_caller(&new, u, c->by, e)
+                 : err_set(e, ERR_FAILED_PRECONDITION,
+                           "you (\"%.*s\") are not an administrator among the imported users, and "
+                           "would be locked out: use an administrator's certificate",
+                           (int)c->by.len, (const char *)c->by.data);
+    pd_users_free(rc == ERR_OK ? u : &new);
+    if (rc == ERR_OK)
+        *u = new;
+    return rc;
 }
 
 static void remove_dropped_grants(struct pd_user *user, const struct pd_change *c)

@@ -20,13 +20,16 @@ struct pd_change {
         PD_CHANGE_GRANT,
         PD_CHANGE_REVOKE,
         PD_CHANGE_PASSWORD,
-        PD_CHANGE_IMPORT, /* sets all users; there must be none before */
+        PD_CHANGE_IMPORT, /* sets all users */
     } kind;
     struct bytes name; /* of the user to change */
     uint32_t right;    /* enum pd_right; 0: the change is about `grant` */
     struct pd_grant grant;
     struct bytes password; /* hash of the new password; empty: removes the password */
     struct bytes imported; /* PD_CHANGE_IMPORT: all users, as an encoded pd.Users */
+    bool replaces;         /* PD_CHANGE_IMPORT: there may be users before */
+    bool
+        keeps_caller; /* PD_CHANGE_IMPORT: the caller is an administrator afterwards, whatever `imported` says */
     /* Name of the user who requests the change. The PD leader checks this user's rights again, because the node that
      * has checked them before may not have received the newest users. */
     struct bytes by;

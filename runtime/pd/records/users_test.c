@@ -181,6 +181,20 @@ TEST(users_are_only_imported_into_a_cluster_without_any_by_an_administrator_amon
     CHECK_EQ(run(f, by_anna), ERR_FAILED_PRECONDITION);
     CHECK_EQ(run(f, by_bob), ERR_PERMISSION_DENIED);
     CHECK_EQ(run(f, change(PD_CHANGE_CREATE, "anna", "bob")), ERR_ALREADY_EXISTS);
+
+    /* A replacement must be asked for, and locks its caller out no more than a first import. */
+    CHECK_OK(run(f, change(PD_CHANGE_CREATE, "anna", "carl")), e);
+    struct pd_change grant = change(PD_CHANGE_GRANT, "anna", "carl"), by_carl = by_anna;
+    grant.right = PD_RIGHT_ADMIN;
+    CHECK_OK(run(f, grant), e);
+    by_carl.by = BYTES("carl");
+    by_carl.replaces = by_anna.replaces = true;
+    CHECK_EQ(run(f, by_carl), ERR_FAILED_PRECONDITION);
+    by_carl.keeps_caller = true;
+    CHECK_OK(run(f, by_carl), e);
+    CHECK_OK(run(f, by_carl), e); /* still an administrator */
+    CHECK_OK(run(f, by_anna), e);
+    CHECK_EQ(run(f, by_carl), ERR_PERMISSION_DENIED);
     pd_users_free(&users);
     buf_free(&row);
     fake_free(f);
