@@ -23,6 +23,7 @@
 #include "base/digest.h"
 #include "base/duration.h"
 #include "base/hlc.h"
+#include "cluster/founding.h"
 #include "config/founding.h"
 #include "empty.h"
 #include "init.h"
@@ -846,10 +847,12 @@ static int init_if_safe(struct process *p, FILE *out)
         p->failure = (struct err){ 0 };
     }
     logger_info(p->log, "no node of cluster.join has a store: this one founds a cluster");
+    if (node_init_make_directories(p->env, c->data_dir, &e) != ERR_OK ||
+        node_founding_prepare(p->env, c, &e) != ERR_OK)
+        return fail(p, NODE_EXIT_STORE, &e);
     p->own.cluster.join[0] = '\0';
     /* The authority comes first: after a kill between the two, a store without one would never start. */
-    if (node_init_make_directories(p->env, c->data_dir, &e) != ERR_OK ||
-        make_authority_if_needed(p, out, &e) != ERR_OK || use_own_certificates(p, &e) != ERR_OK)
+    if (make_authority_if_needed(p, out, &e) != ERR_OK || use_own_certificates(p, &e) != ERR_OK)
         return fail(p, NODE_EXIT_STORE, &e);
     return init(p, out);
 }

@@ -22,6 +22,7 @@
 #include "cluster/write_stop.h"
 #include "cluster/quotas.h"
 #include "monitoring/tenants.h"
+#include "cluster/founding.h"
 #include "cluster/other_stores.h"
 #include "cluster/pd_client.h"
 #include "cluster/pd_service.h"
@@ -361,6 +362,7 @@ static err_t open_store(struct node *n, struct err *e)
                                  .waiting_max = TSO_WAITING_MAX };
     n->parts->oracle = pd_tso_open(n->env, n->store, n->regions, &tso);
     n->store_check = node_store_check_new(n);
+    node_founding_open(n);
     rc = node_eventual_open(n, &n->parts->eventual, e);
     if (rc == ERR_OK)
         rc = node_pd_client_open(n, &n->pd_client, e);

@@ -54,6 +54,7 @@ struct node {
     struct net_zone zone; /* its label; requests that name no zone count for it */
     char failure[512];    /* why the node has failed, or why the cluster refuses this store */
     bool disk_hangs;      /* a sync of the log takes too long */
+    bool is_unreplicated; /* it has founded a cluster, which takes no writes yet (founding.h) */
 
     /* the layers below */
     struct storage *store;

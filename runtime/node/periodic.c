@@ -4,6 +4,7 @@
 #include "access/misuse.h"
 #include "base/container.h"
 #include "base/duration.h"
+#include "cluster/founding.h"
 #include "http/http.h"
 #include "node/evidence.h"
 #include "monitoring/top.h"
@@ -68,6 +69,7 @@ static void publish_fired(struct env_timer *timer)
     node_latency_tick(&p->latency, &p->node.calls, node_wall_ms(&p->node));
     n->usage.p99_ms = node_latency_p99_ms(&p->latency, node_wall_ms(n));
     count_region_problems(n);
+    node_founding_tick(n);
     node_misuse_tick(n);
     node_evidence_tick(p->evidence);
     procedure_stats_tick(p->procedure_stats, p->apps);

@@ -17,6 +17,7 @@ enum {
 struct known_store {
     uint64_t store, incarnation;
     struct storage_last_report last_report;
+    bool was_empty;
 };
 
 struct node_store_check {
@@ -103,13 +104,37 @@ static void learn_directories(struct node_store_check *w, struct bytes in)
             get_known(w, store)->incarnation = incarnation;
 }
 
+static bool says_empty(const struct net_store_hello *hello)
+{
+    struct bytes in = hello->directories;
+    uint64_t store, incarnation;
+    while (take_u64(&in, &store) && take_u64(&in, &incarnation))
+        if (store == hello->store)
+            return incarnation == 0;
+    return false;
+}
+
+bool node_store_check_was_empty(const struct node_store_check *w, uint64_t store)
+{
+    for (size_t i = 0; i < w->count; i++)
+        if (w->known[i].store == store)
+            return w->known[i].was_empty;
+    return false;
+}
+
 void node_store_check_put_directories(const struct node_store_check *w, struct buf *out)
 {
-    const struct pd_metadata *m = node_pd_client_metadata(w->node->pd_client);
+    const struct node *n = w->node;
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    struct region_info system;
+    /* The metadata does not show this if the file STORES was lost, or not written yet. */
+    bool is_empty = region_info(n->regions, REGION_SYSTEM, &system) == ERR_OK && system.last == 0;
     for (size_t i = 0; i < m->store_count && i < DIRECTORIES_MAX; i++) {
         uint8_t directory[DIRECTORY_BYTES];
         store_u64(directory, m->stores[i].id);
-        store_u64(directory + 8, m->stores[i].incarnation);
+        store_u64(directory + 8, m->stores[i].id == n->node_id && !is_empty
+                                     ? storage_ident(n->store)->incarnation
+                                     : m->stores[i].incarnation);
         must_append(out, bytes_from(directory, sizeof directory));
     }
 }
@@ -200,7 +225,8 @@ err_t node_store_check_hello(struct node_store_check *w, const struct net_store_
         return rc;
     *seen = (struct known_store){ store,
                                   incarnation,
-                                  { starts.count, starts.last[0].id, seen->last_report.synced } };
+                                  { starts.count, starts.last[0].id, seen->last_report.synced },
+                                  seen->was_empty || says_empty(hello) };
     learn_directories(w, hello->directories);
     return ERR_OK;
 }

@@ -6,10 +6,11 @@
  *      +--> compared with what this node has seen since its own start, and with the cached cluster metadata
  *      +--> accepted and recorded; or refused, and that store ends before it can vote or acknowledge anything
  *
- * The cluster id does not tell clusters apart that were founded from the same configs, as happens when most stores lose
- * their disks and run `flotilla init` again. But a founding needs a majority of the first stores, so two foundings know
- * different directories for at least one of them. Nodes that differ in this way refuse each other. Neither ends: only
- * an administrator knows which side has the data that counts. */
+ * The cluster id does not tell clusters apart that were founded from the same configs, as happens when all first stores
+ * get new disks and run `flotilla init` again. But two foundings know different directories of these stores. Nodes that
+ * differ in this way refuse each other. Neither ends: only an administrator knows which side has the data that counts.
+ *
+ * A store that names no directory of its own in that list says that it is empty (founding.h). */
 #pragma once
 
 #include "base/buf.h"
@@ -32,6 +33,8 @@ MUST_USE err_t node_store_check_list(struct node_store_check *w, struct bytes re
                                      struct err *e);
 /* Appends the data directories that this node knows, for its hellos. */
 void node_store_check_put_directories(const struct node_store_check *w, struct buf *out);
+/* Returns true if the store has said that it is empty, at any time since this node has started. */
+bool node_store_check_was_empty(const struct node_store_check *w, uint64_t store);
 /* Returns how many hellos and lists of other foundings were refused. */
 uint64_t node_store_check_foreign_count(const struct node_store_check *w);
 /* Returns true if the message of a refused hello says that the store was removed. The code cannot say so: earlier

@@ -3,6 +3,7 @@
 #include "base/hlc.h"
 #include "base/units.h"
 #include "base/value.h"
+#include "founding.h"
 #include "node_int.h"
 #include "pd/version.h"
 #include "region/gate.h"
@@ -38,7 +39,7 @@ err_t node_write_stop_check(const struct node *n, struct err *e)
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "this store has started without its file STORES, and takes writes when it "
                        "has reached the PD leader: nothing was done; try again soon");
-    return ERR_OK;
+    return node_founding_check_writes(n, e);
 }
 
 /* The delete of an overdue value is no change: a read logs it before it shows the key as absent. */
@@ -99,8 +100,13 @@ static bool opens_reserve(void *node)
     return node_is_standby_for(n->pd_client, PD_PAUSED_STANDBY);
 }
 
+static bool may_found(void *node)
+{
+    return node_founding_awaited_store(node) == 0;
+}
+
 void node_write_stop_install(struct node *n)
 {
-    region_store_set_gate(n->regions,
-                          (struct region_gate){ is_closed, check_write, opens_reserve, n });
+    region_store_set_gate(
+        n->regions, (struct region_gate){ is_closed, check_write, opens_reserve, may_found, n });
 }

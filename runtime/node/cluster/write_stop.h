@@ -18,7 +18,7 @@ void node_write_stop_install(struct node *n);
 /* Returns the stamp of the stop, as far as this node knows; 0: writes go on. */
 uint64_t node_write_stop_stamp(const struct node *n);
 /* ERR_FAILED_PRECONDITION: writes are stopped. ERR_SERVER_IS_BUSY: the store has lost its file STORES, and does not
- * know yet whether they are. */
+ * know yet whether they are; or the cluster is new (founding.h). */
 MUST_USE err_t node_write_stop_check(const struct node *n, struct err *e);
 /* Adds the time of a stop to a status, as `writes_stopped`, unless `stamp` is 0. */
 void node_write_stop_describe(uint64_t stamp, struct value *status);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "cluster/founding.h"
 #include "cluster/other_stores.h"
 #include "node_int.h"
 #include "status.h"
@@ -43,7 +44,10 @@ static void describe_fault(const struct node *n, char *out, size_t len)
 void node_why_not_ready(const struct node *n, char *out, size_t len)
 {
     describe_fault(n, out, len);
-    if (out[0] == 0 && node_pd_client_heartbeat_age(n->pd_client) > SILENT_NS)
+    bool is_silent = node_pd_client_heartbeat_age(n->pd_client) > SILENT_NS;
+    if (out[0] == 0 && (is_silent || n->is_unreplicated))
+        node_founding_describe(n, out, len);
+    if (out[0] == 0 && is_silent)
         snprintf(out, len, "no quorum for %llu s: the PD leader cannot be reached from here",
                  (unsigned long long)(node_pd_client_heartbeat_age(n->pd_client) / (1000 * MS)));
 }

@@ -44,6 +44,8 @@ void region_campaign_tick(struct region_store *rs)
 bool region_campaign_is_allowed(struct region *r)
 {
     struct region_store *rs = r->rs;
+    if (raft_last(r->raft) == 0 && rs->gate.may_found != NULL && !rs->gate.may_found(rs->gate.user))
+        return false;
     bool had_requests =
         r->ticks.last_request != 0 && rs->ticks - r->ticks.last_request < rs->config.election_ticks;
     if (!had_requests && rs->ticker.campaigns_left == 0)

@@ -12,6 +12,8 @@ struct region_gate {
     err_t (*check)(void *user, struct region_write *w);
     /* Called only while the disk is full. True: writes may use half of storage.disk_reserve_percent. */
     bool (*opens_reserve)(void *user);
+    /* Called before a replica with an empty log campaigns. False: it waits. */
+    bool (*may_found)(void *user);
     void *user;
 };
 void region_store_set_gate(struct region_store *rs, struct region_gate gate);

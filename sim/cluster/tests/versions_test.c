@@ -17,7 +17,7 @@
 
 #include "testing/namespace_fixture.inc"
 
-/* nodes: LATE is an initial store that starts last; JOINER joins before it */
+/* nodes: LATE is an initial store that stops before the first election; JOINER joins meanwhile */
 enum { LATE = 2, JOINER = 3, NODES };
 
 /* Returns the cluster version. Only the PD leader knows it: pd_version() returns 0 on all other stores. */
@@ -30,7 +30,7 @@ static uint32_t cluster_version(struct sim_cluster *c)
     return version;
 }
 
-/* A node joins while one of the initial stores has never been started. When this store starts too, the cluster must get
+/* A node joins while one of the initial stores has sent no heartbeat yet. When this store returns, the cluster must get
  * the newest version, as after any other order of starts. */
 TEST(versions_of_a_new_cluster_do_not_depend_on_the_order_of_starts)
 {
@@ -39,8 +39,9 @@ TEST(versions_of_a_new_cluster_do_not_depend_on_the_order_of_starts)
         .seed = 1, .nodes = NODES, .joiners = 1, .clients = 1, .log = LOGGER_INFO });
     sim_cluster_keep_down(c, LATE);
     for (unsigned i = 0; i < NODES; i++)
-        if (i != LATE)
-            CHECK_OK(sim_cluster_start(c, i, &e), e);
+        CHECK_OK(sim_cluster_start(c, i, &e), e);
+    sim_cluster_run(c, SECOND / 2);
+    sim_cluster_crash(c, LATE, SIM_CRASH_KILL, /* max_ns */ 0);
     for (int s = 0; s < 60 && !sim_cluster_is_up(c, JOINER); s++)
         sim_cluster_run(c, SECOND);
     CHECK(sim_cluster_is_up(c, JOINER));
