@@ -1,4 +1,5 @@
 -- Rules for a family of namespaces: their checks, and their rows in the table. spec/sim/families_spec.lua has whole clusters.
+local copies = require 'lib.rules.copies'
 local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
 local members = require 'lib.rules.members'
@@ -20,7 +21,8 @@ local function namespaces_of(list)
   local all = { default = { id = 1, replicas = 3 } }
   for i, given in ipairs(list) do
     given = type(given) == 'table' and given or { given }
-    all[given[1]] = { id = i + 1, replicas = given.replicas or 3, hashed = given.mode ~= nil, mode = given.mode or 'strong', slots = 1 }
+    all[given[1]] = { id = i + 1, replicas = given.replicas or 3, hashed = given.mode ~= nil, mode = given.mode or 'strong', slots = 1,
+      origin = given.origin }
   end
   return all
 end
@@ -184,6 +186,69 @@ describe('the table', function()
   end)
 end)
 
+describe('a copy', function()
+  local function covers(rule, name, source, key)
+    local _, rows_at = tabulate({ a = rule }, { 'orders', 'tenant-a', 'tenant-us', { name, origin = source } })
+    return rows_at(name, key)[1] ~= nil
+  end
+
+  it('has the hard rules of each origin, with their prefixes, tables and exceptions', function()
+    local by_name = { scope = scope('orders', 'eu/'), except = scope('orders', 'eu/uk/'), may_hold = in_eu }
+    assert.is_true(covers(by_name, 'old', 'orders', 'eu/1'))
+    assert.is_true(covers(by_name, 'older', 'gone orders old', 'eu/1'))
+    assert.is_false(covers(by_name, 'old', 'orders', 'eu/uk/1'))
+    assert.is_false(covers(by_name, 'old', 'orders', 'us/1'))
+    assert.is_false(covers(by_name, 'old', 'tenant-a', 'eu/1'))
+    local by_family = { scope = scope 'tenant-*', except = scope 'tenant-us*', may_hold = in_eu }
+    assert.is_true(covers(by_family, 'old', 'tenant-a'))
+    assert.is_true(covers(by_family, 'tenant-us2', 'tenant-a'))
+    assert.is_true(covers(by_family, 'tenant-b', 'orders'))
+    assert.is_false(covers(by_family, 'old', 'tenant-us'))
+    local by_table = { scope = { namespace = 'orders', table = 'items' }, may_hold = in_eu }
+    assert.is_true(covers(by_table, 'old', 'orders', check { a = by_table }[1].scope.from))
+    assert.is_false(covers(by_table, 'old', 'orders', 'other'))
+  end)
+
+  it('is left out of the whole cluster only if its first origin is', function()
+    for _, left_out in ipairs { scope 'tenant-us', scope '*-us' } do
+      local rule = { except = { left_out, scope 'open' }, may_hold = in_eu }
+      assert.is_false(covers(rule, 'old', 'tenant-us'))
+      assert.is_false(covers(rule, 'older', 'tenant-us old'))
+      assert.is_true(covers(rule, 'open', 'orders'))
+      assert.is_true(covers(rule, 'older', 'orders open'))
+    end
+  end)
+
+  it('has no soft rules of its origin', function()
+    assert.is_false(covers({ scope = scope 'orders', scatter = true }, 'old', 'orders'))
+  end)
+
+  it('counts once in a family, and stands in for a dropped origin', function()
+    local saved = tabulate({ a = { scope = scope 't*', may_hold = in_eu }, b = { scope = scope 'gone', may_hold = in_eu } },
+      { 'ta', { 'tb', origin = 'ta' }, { 'x', origin = 'ta' }, { 'y', origin = 'gone' } })
+    assert.equal(2, #saved.rules)
+    for _, row in ipairs(saved.rules) do assert.same({ row.name == 'a' and 3 or nil }, { row.members, row.problem }) end
+  end)
+
+  it('keeps the first name and the latest ones of a long chain', function()
+    assert.is_nil(copies.origin_of('a', nil, 'a'))
+    assert.equal('a', copies.origin_of('b', 'a', 'b'))
+    assert.equal('a b', copies.origin_of('b', 'a', 'a'))
+    local long = {}
+    for i = 1, 4 do long[i] = tostring(i):rep(64) end
+    assert.equal(table.concat({ long[1], long[3], long[4] }, ' '), copies.origin_of(long[4], table.concat(long, ' ', 1, 3), 'x'))
+  end)
+end)
+
+it('the journal of a standby is placed like the keys that it is about', function()
+  local _, rows_at = tabulate({ eu = { scope = scope('*', 'eu/'), may_hold = in_eu },
+    us = { scope = scope('shop', 'us/'), may_hold = in_us } }, { { 'shop', replicas = 1 }, 'flotilla-standby' })
+  assert.equal('eu', rows_at('flotilla-standby', scopes.encode(1, 'eu/1'))[1].name)
+  assert.equal('us', rows_at('flotilla-standby', scopes.encode(2, 'us/1'))[1].name)
+  assert.same({}, rows_at('flotilla-standby', scopes.encode(1, 'us/1')))
+  assert.same({}, rows_at('flotilla-standby', 'eu/1'))
+end)
+
 describe('a retained table', function()
   local RULES = {
     eu = { scope = scope 'tenant-*', except = { scope 'tenant-7', scope('*-1?', 'logs/') }, may_hold = in_eu, exclusive = true },
@@ -211,6 +276,13 @@ describe('a retained table', function()
     local saved = tabulate({ a = { scope = scope 't*', may_hold = in_eu }, b = { scope = scope 'tb', voters = 5 } }, { 'ta', 'tb', 'shop' })
     assert.equal('\255\255\3\255', saved.places)
     assert.equal('\255\255\3\255\255\255', retained.extend(hard.read(saved), namespaces_of { 'ta', 'tb', 'shop', 'tc' }).places)
+  end)
+
+  it('covers all keys of a new namespace that a rule names, and of a new copy', function()
+    local saved = tabulate({ a = { scope = scope('shop', 'eu/'), may_hold = in_eu } }, {})
+    saved = retained.extend(hard.read(saved), namespaces_of { 'shop', 'other', { 'old', origin = 'shop' } })
+    local segments = hard.read(saved).segments
+    for id, count in ipairs { 0, 1, 0, 1 } do assert.equal(count, #segments[scopes.find(segments, scopes.encode(id, 'x'))].rules) end
   end)
 
   it('stays as it is without a family', function()

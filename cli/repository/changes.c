@@ -139,7 +139,11 @@ static void put_namespace(struct value *v, const struct backup_row *row)
     if (mode.merges)
         mode = mode_make(mode.kind, mode.slots, /* merges */ false);
     value_set_number(v, "id", row->ns);
-    value_put_bytes(value_set(v, "name"), row->key);
+    const uint8_t *space = memchr(row->key.data, ' ', row->key.len);
+    size_t len = space != NULL ? (size_t)(space - row->key.data) : row->key.len;
+    value_put_bytes(value_set(v, "name"), bytes_from(row->key.data, len));
+    if (space != NULL)
+        value_put_bytes(value_set(v, "origin"), bytes_from(space + 1, row->key.len - len - 1));
     value_set_text(v, "mode", mode.text);
     value_put_bytes(value_set(v, "function"), function);
     value_set_bool(v, "is_new", row->version & BACKUP_IS_NEW);

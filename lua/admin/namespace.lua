@@ -154,9 +154,10 @@ end
 local function list(cli)
   local rows = {}
   for i, ns in ipairs(cli.call 'namespace.list') do
-    if ns.paused then ns.history_s = ns.history_s or 0 end -- so that the columns keep their places
+    if ns.origin then ns.paused = ns.paused or '' end -- so that the columns keep their places
+    if ns.paused then ns.history_s = ns.history_s or 0 end
     if ns.history_s then ns.restoring = ns.restoring or false end
-    rows[i] = cli.record('id name mode replicas restoring history_s paused', ns)
+    rows[i] = cli.record('id name mode replicas restoring history_s paused origin', ns)
   end
   cli.show_rows(rows)
 end
@@ -197,6 +198,7 @@ return {
       { name = 'shard', type = 'string', default = '', doc = 'with hash and assertion: a Lua function that chooses the bucket' },
       { name = 'replicas', type = 'integer', min = 1, max = 9, doc = 'number of replicas; default: repair.replicas' },
       { name = 'restoring', type = 'boolean', doc = 'only for flotilla restore: backups leave it out until the restore ends' },
+      { name = 'origin', type = 'string', doc = 'for a copy: the names of its sources, with spaces; their hard rules hold for it' },
     },
     command = {
       summary = 'create a namespace', run = create,

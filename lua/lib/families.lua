@@ -9,7 +9,8 @@ local families = {}
 
 local NAME_BYTES_MAX = 64
 local RESTORING = '^restoring%-(.+)%-' .. ('%x'):rep(8) .. '$'
-local OWN = { ['http-idempotency'] = true, ['http-idempotency-records'] = true } -- Flotilla's own are in no family
+-- Flotilla's own are in no family.
+local OWN = { ['http-idempotency'] = true, ['http-idempotency-records'] = true, ['flotilla-standby'] = true }
 
 ---@param text string
 ---@return boolean

@@ -121,14 +121,14 @@ local function own_table(view, digest)
 end
 
 --- Returns the table that the PD leader is to put in force. That is this node's own. But if the PD leader has just refused
---- it, as after an automatic rollback, the table that it retains must first get the new members of its families.
+--- it, as after an automatic rollback, or a hook fails, the table that it retains must first get the new members of its families.
 ---@param view kv.View
 ---@param digest kv.U64  the digest of the rules' files and parameters
 ---@return kv.RuleTable|false|nil  nil: there are no rules; false: a hook fails, and the table in force must stay
 function rules.table(view, digest)
   local own, in_force = own_table(view, digest), read_hard(view)
   local other = in_force and in_force.saved.digest ~= digest and in_force.saved.digest or nil
-  local extended = in_force and other and other == to_replace and retained.extend(in_force, view.namespaces)
+  local extended = in_force and (own == false or other and other == to_replace) and retained.extend(in_force, view.namespaces)
   to_replace = not extended and other or nil
   return extended or own
 end

@@ -28,7 +28,8 @@ struct backup_namespace backup_namespace_from(const PbBackupNamespace *m)
                                       .mode = from_pb(m->mode),
                                       .function = from_pb(m->function),
                                       .replicas = m->replicas,
-                                      .cluster_version = m->cluster_version };
+                                      .cluster_version = m->cluster_version,
+                                      .origin = from_pb(m->origin) };
 }
 
 /* What was written or read so far. */
@@ -131,7 +132,8 @@ static void put_head(struct buf *b, const struct backup_head *head)
         PB_ADD(&arena, m, namespaces,
                PB_NEW(&arena, BackupNamespace, .id = ns->id, .name = to_pb(ns->name),
                       .mode = to_pb(ns->mode), .function = to_pb(ns->function),
-                      .replicas = ns->replicas, .cluster_version = ns->cluster_version));
+                      .replicas = ns->replicas, .cluster_version = ns->cluster_version,
+                      .origin = to_pb(ns->origin)));
         m->apps += ns->app.len > 0;
         has_versions |= ns->cluster_version != 0;
     }

@@ -43,6 +43,8 @@ struct backup_namespace {
     struct bytes app;      /* JSON: what the command app.export has returned; empty: it has none */
     /* that a restore needs, because an earlier one would misread the rows; 0: any */
     uint32_t cluster_version;
+    struct bytes
+        origin; /* the names of the namespaces that it is a copy of, with spaces between them */
     /* of the rows written or read so far: their number by kind, and the bytes of their keys and values */
     uint64_t raw, versioned, deleted, bytes;
 };

@@ -27,7 +27,8 @@ struct node_namespace_create {
     struct bytes name, mode;
     /* Lua text, borrowed too; empty: none. `merge` is for mode "eventual", `shard` for "hash" and "assertion" */
     struct bytes merge, shard;
-    uint32_t replicas; /* 0: as many as are configured */
+    struct bytes origin; /* borrowed too; as in struct storage_namespace */
+    uint32_t replicas;   /* 0: as many as are configured */
     /* The namespace is for a restore. Backups leave it out until RestoreEnd has given it its final name. */
     bool restoring;
     uint64_t deadline;

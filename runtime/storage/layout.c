@@ -77,6 +77,7 @@ enum {
     APPLY_STATE_VERSION = 1,
     NAMESPACE_VERSION = 1,
     NAMESPACE_MERGE_VERSION = 2,
+    NAMESPACE_COPY = 64,       /* added if the row ends with a u8 length and an origin */
     NAMESPACE_RESTORING = 128, /* added while the namespace is being restored */
     TSO_VERSION = 1,
     SYSTEM_VERSION = 1
@@ -127,16 +128,18 @@ void layout_namespace_key(uint32_t id, uint8_t out[5])
 
 /* A mode without a function has at most LAYOUT_MODE_MAX bytes, and its length is stored as a u8. A mode with a merge or
  * shard function is longer: its length is stored as a u32, and the row begins with NAMESPACE_MERGE_VERSION. */
-err_t layout_namespace(struct bytes name, struct bytes mode, bool restoring, struct buf *ret)
+err_t layout_namespace(const struct layout_namespace *ns, struct buf *ret)
 {
+    struct bytes name = ns->name, mode = ns->mode;
+    bool is_copy = ns->origin.len > 0;
     bool has_function = mode.len > LAYOUT_MODE_MAX;
     /* 6 or 3 bytes: 1 for the format, 1 for the length of the name, and 4 or 1 for the length of the mode */
-    size_t len = (has_function ? 6 : 3) + name.len + mode.len;
+    size_t len = (has_function ? 6 : 3) + name.len + mode.len + is_copy + ns->origin.len;
     uint8_t *at = buf_reserve(ret, len);
     if (at == NULL)
         return ERR_NOMEM;
     put_u8(&at, (has_function ? NAMESPACE_MERGE_VERSION : NAMESPACE_VERSION) |
-                    (restoring ? NAMESPACE_RESTORING : 0));
+                    (is_copy ? NAMESPACE_COPY : 0) | (ns->restoring ? NAMESPACE_RESTORING : 0));
     put_u8(&at, (uint8_t)name.len);
     put_bytes(&at, name);
     if (has_function)
@@ -144,6 +147,10 @@ err_t layout_namespace(struct bytes name, struct bytes mode, bool restoring, str
     else
         put_u8(&at, (uint8_t)mode.len);
     put_bytes(&at, mode);
+    if (is_copy) {
+        put_u8(&at, (uint8_t)ns->origin.len);
+        put_bytes(&at, ns->origin);
+    }
     ret->len += len;
     return ERR_OK;
 }
@@ -155,7 +162,7 @@ static size_t length_without_function(struct bytes mode)
     return newline != NULL ? (size_t)(newline - mode.data) : mode.len;
 }
 
-/* Takes the length of a mode, then the mode. `version` is the first byte of the row, without NAMESPACE_RESTORING. */
+/* Takes the length of a mode, then the mode. `version` is the first byte of the row, without its flags. */
 static bool take_mode(struct bytes *in, uint8_t version, struct bytes *ret)
 {
     uint8_t length;
@@ -167,21 +174,22 @@ static bool take_mode(struct bytes *in, uint8_t version, struct bytes *ret)
            length_without_function(*ret) <= LAYOUT_MODE_MAX;
 }
 
-err_t layout_take_namespace(struct bytes key, struct bytes value, uint32_t *id, struct bytes *name,
-                            struct bytes *mode, bool *restoring)
+err_t layout_take_namespace(struct bytes key, struct bytes value, uint32_t *id,
+                            struct layout_namespace *ret)
 {
-    uint8_t kind, version, name_len;
+    uint8_t kind, version, name_len, origin_len = 0;
     uint32_t number;
-    struct bytes stored_name, stored_mode;
+    struct layout_namespace ns;
     if (!take_u8(&key, &kind) || kind != LAYOUT_NAMESPACE || !take_u32_be(&key, &number) ||
         key.len != 0 || !take_u8(&value, &version) || !take_u8(&value, &name_len) ||
-        name_len > LAYOUT_NAME_MAX || !take_bytes(&value, name_len, &stored_name) ||
-        !take_mode(&value, version & ~NAMESPACE_RESTORING, &stored_mode) || value.len != 0)
+        name_len > LAYOUT_NAME_MAX || !take_bytes(&value, name_len, &ns.name) ||
+        !take_mode(&value, version & ~(NAMESPACE_COPY | NAMESPACE_RESTORING), &ns.mode) ||
+        ((version & NAMESPACE_COPY) != 0 && !take_u8(&value, &origin_len)) ||
+        !take_bytes(&value, origin_len, &ns.origin) || value.len != 0)
         return ERR_CORRUPTION;
+    ns.restoring = (version & NAMESPACE_RESTORING) != 0;
     *id = number;
-    *name = stored_name;
-    *mode = stored_mode;
-    *restoring = (version & NAMESPACE_RESTORING) != 0;
+    *ret = ns;
     return ERR_OK;
 }
 

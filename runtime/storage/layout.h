@@ -40,6 +40,7 @@ enum {
     LAYOUT_KEY_HEAD = 4,       /* bytes before a user key in `default` and `cas` */
     LAYOUT_TOMBSTONE_HEAD = 5, /* bytes before a user key in the key of its tombstone */
     LAYOUT_VERSION = 8,        /* bytes before the value in `cas` */
+    LAYOUT_ORIGIN_MAX = 255,   /* bytes of a namespace's origin */
     LAYOUT_NAME_MAX = 64,      /* bytes of a namespace's name */
     LAYOUT_MODE_MAX = 15,      /* bytes of a mode without a function */
     /* bytes of a mode with its function: for example "eventual+merge", then a newline, then the Lua source */
@@ -121,10 +122,14 @@ void layout_history_key(uint32_t ns, struct bytes key, uint64_t stamp, uint64_t 
 uint64_t layout_history_stamp(struct bytes key); /* of a key in `history`; 0: it is too short */
 
 void layout_namespace_key(uint32_t id, uint8_t out[5]);
-/* Appends the value of a namespace's row. `mode`: the mode, then a newline and the Lua function if it has one.
- * `restoring`: as in struct storage_namespace. ERR_NOMEM. */
-MUST_USE err_t layout_namespace(struct bytes name, struct bytes mode, bool restoring,
-                                struct buf *ret);
-/* Decodes the row of a namespace; `name` and `mode` point into `value`. ERR_CORRUPTION: it is malformed. */
+/* The value of a namespace's row. The fields are as in struct storage_namespace, but `mode` is the mode, then a newline
+ * and the Lua function if it has one. */
+struct layout_namespace {
+    struct bytes name, mode, origin;
+    bool restoring;
+};
+/* Appends the value. ERR_NOMEM. */
+MUST_USE err_t layout_namespace(const struct layout_namespace *ns, struct buf *ret);
+/* Decodes the row of a namespace; `ret` points into `value`. ERR_CORRUPTION: it is malformed. */
 MUST_USE err_t layout_take_namespace(struct bytes key, struct bytes value, uint32_t *id,
-                                     struct bytes *name, struct bytes *mode, bool *restoring);
+                                     struct layout_namespace *ret);

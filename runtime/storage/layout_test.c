@@ -25,15 +25,23 @@ TEST(golden_bytes)
     CHECK_EQ(layout_cas_value(0x0102030405060708, BYTES(""), &b), ERR_OK);
     check_hex(buf_bytes(&b), "0102030405060708");
     buf_clear(&b);
-    CHECK_EQ(layout_namespace(BYTES("orders"), BYTES("strong"), /* restoring */ false, &b), ERR_OK);
+    CHECK_EQ(
+        layout_namespace(
+            &(struct layout_namespace){ .name = BYTES("orders"), .mode = BYTES("strong") }, &b),
+        ERR_OK);
     check_hex(buf_bytes(&b), "01066f7264657273067374726f6e67");
     buf_clear(&b);
-    CHECK_EQ(
-        layout_namespace(BYTES("sets"), BYTES("eventual+merge\nreturn"), /* restoring */ false, &b),
-        ERR_OK);
+    CHECK_EQ(layout_namespace(&(struct layout_namespace){ .name = BYTES("sets"),
+                                                          .mode = BYTES("eventual+merge\nreturn") },
+                              &b),
+             ERR_OK);
     check_hex(buf_bytes(&b), "020473657473000000156576656e7475616c2b6d657267650a72657475726e");
     buf_clear(&b);
-    CHECK_EQ(layout_namespace(BYTES("a"), BYTES("strong"), /* restoring */ true, &b), ERR_OK);
+    CHECK_EQ(layout_namespace(&(struct layout_namespace){ .name = BYTES("a"),
+                                                          .mode = BYTES("strong"),
+                                                          .restoring = true },
+                              &b),
+             ERR_OK);
     check_hex(buf_bytes(&b), "810161067374726f6e67");
     buf_free(&b);
     uint8_t state_key[9], applied[25], ns[5];
@@ -151,49 +159,50 @@ TEST(truncated_states_and_namespaces_are_corruption)
     CHECK_EQ(layout_take_apply_state(bytes_from(bytes, 25), &back), ERR_CORRUPTION);
 
     struct buf value = { 0 };
-    struct bytes name, mode;
+    struct layout_namespace ns;
     uint32_t id;
-    bool restoring;
     layout_namespace_key(7, key);
-    CHECK_EQ(layout_namespace(BYTES("orders"), BYTES("strong"), /* restoring */ false, &value),
-             ERR_OK);
+    CHECK_EQ(
+        layout_namespace(
+            &(struct layout_namespace){ .name = BYTES("orders"), .mode = BYTES("strong") }, &value),
+        ERR_OK);
     for (size_t n = 0; n < value.len; n++)
-        CHECK_EQ(layout_take_namespace(bytes_from(key, 5), bytes_from(value.data, n), &id, &name,
-                                       &mode, &restoring),
+        CHECK_EQ(layout_take_namespace(bytes_from(key, 5), bytes_from(value.data, n), &id, &ns),
                  ERR_CORRUPTION);
     for (size_t n = 0; n < 5; n++)
-        CHECK_EQ(layout_take_namespace(bytes_from(key, n), buf_bytes(&value), &id, &name, &mode,
-                                       &restoring),
+        CHECK_EQ(layout_take_namespace(bytes_from(key, n), buf_bytes(&value), &id, &ns),
                  ERR_CORRUPTION);
-    CHECK_EQ(
-        layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &name, &mode, &restoring),
-        ERR_OK);
+    CHECK_EQ(layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &ns), ERR_OK);
     CHECK_EQ(id, 7);
-    CHECK_BYTES(name, BYTES("orders"));
-    CHECK_BYTES(mode, BYTES("strong"));
+    CHECK_BYTES(ns.name, BYTES("orders"));
+    CHECK_BYTES(ns.mode, BYTES("strong"));
     value.data[1] = 200; /* the name's length now exceeds the whole value */
-    CHECK_EQ(
-        layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &name, &mode, &restoring),
-        ERR_CORRUPTION);
+    CHECK_EQ(layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &ns),
+             ERR_CORRUPTION);
+    /* a copy ends with its origin */
+    buf_clear(&value);
+    const struct layout_namespace copy = { BYTES("c"), BYTES("strong"), BYTES("a b"), true };
+    CHECK_EQ(layout_namespace(&copy, &value), ERR_OK);
+    CHECK_BYTES(buf_bytes(&value), BYTES("\301\1c\6strong\3a b"));
+    for (size_t n = 0; n <= value.len; n++)
+        CHECK_EQ(layout_take_namespace(bytes_from(key, 5), bytes_from(value.data, n), &id, &ns),
+                 n < value.len ? ERR_CORRUPTION : ERR_OK);
+    CHECK_BYTES(ns.origin, copy.origin);
     /* a mode with a function has another format */
     buf_clear(&value);
-    CHECK_EQ(layout_namespace(BYTES("sets"), BYTES("eventual+merge\nreturn"), /* restoring */ false,
+    CHECK_EQ(layout_namespace(&(struct layout_namespace){ .name = BYTES("sets"),
+                                                          .mode = BYTES("eventual+merge\nreturn") },
                               &value),
              ERR_OK);
     for (size_t n = 0; n < value.len; n++)
-        CHECK_EQ(layout_take_namespace(bytes_from(key, 5), bytes_from(value.data, n), &id, &name,
-                                       &mode, &restoring),
+        CHECK_EQ(layout_take_namespace(bytes_from(key, 5), bytes_from(value.data, n), &id, &ns),
                  ERR_CORRUPTION);
-    CHECK_EQ(
-        layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &name, &mode, &restoring),
-        ERR_OK);
-    CHECK_BYTES(mode, BYTES("eventual+merge\nreturn"));
-    CHECK(!restoring);
+    CHECK_EQ(layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &ns), ERR_OK);
+    CHECK_BYTES(ns.mode, BYTES("eventual+merge\nreturn"));
+    CHECK(!ns.restoring);
     value.data[0] |= 128; /* the mark of a namespace that is being restored */
-    CHECK_EQ(
-        layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &name, &mode, &restoring),
-        ERR_OK);
-    CHECK(restoring);
+    CHECK_EQ(layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &ns), ERR_OK);
+    CHECK(ns.restoring);
     buf_free(&value);
 }
 

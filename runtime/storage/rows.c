@@ -338,11 +338,10 @@ static bool has_complete_key(const struct row *row)
 /* Returns true for a namespace's row that cannot be decoded. A store that has such a row does not open. */
 static bool is_damaged_namespace(const struct row *row)
 {
-    struct bytes name, mode;
+    struct layout_namespace ns;
     uint32_t id;
-    bool restoring;
     return row->family == ENGINE_META && row->key.data[0] == LAYOUT_NAMESPACE &&
-           layout_take_namespace(row->key, row->value, &id, &name, &mode, &restoring) != ERR_OK;
+           layout_take_namespace(row->key, row->value, &id, &ns) != ERR_OK;
 }
 
 static err_t check_chunk(const struct range *range, struct bytes chunk, struct err *e)

@@ -402,8 +402,10 @@ TEST(a_namespace_with_a_long_mode_is_refused_by_import_and_open)
         struct buf value = { 0 }, chunk = { 0 };
         uint8_t key[5];
         layout_namespace_key(7, key);
-        CHECK_EQ(layout_namespace(BYTES("n"), BYTES(modes[i]), /* restoring */ false, &value),
-                 ERR_OK);
+        CHECK_EQ(
+            layout_namespace(
+                &(struct layout_namespace){ .name = BYTES("n"), .mode = BYTES(modes[i]) }, &value),
+            ERR_OK);
         uint8_t head[] = { ENGINE_META, sizeof key, (uint8_t)value.len };
         CHECK_EQ(buf_append(&chunk, bytes_from(head, sizeof head)), ERR_OK);
         CHECK_EQ(buf_append(&chunk, bytes_from(key, sizeof key)), ERR_OK);

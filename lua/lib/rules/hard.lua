@@ -4,6 +4,7 @@
 --   rules/*.lua --hard.tabulate()--> table --> region 1 --> view.rules --hard.read()--> what the passes obey
 local areas = require 'lib.rules.areas'
 local caps = require 'lib.rules.caps'
+local copies = require 'lib.rules.copies'
 local counts = require 'lib.rules.counts'
 local exclusive = require 'lib.rules.exclusive'
 local files = require 'lib.rules.files'
@@ -53,6 +54,7 @@ local PEERS_MAX = 9
 ---@field indexes? string[]  those of its scope, if it has may_hold. A push of an app must not rename them
 ---@field members? integer   of its family, that this row covers; only if `scope` has a pattern
 ---@field family? kv.Family  its scope, if that has patterns. A rollback compares it, so that it loosens nothing for future members
+---@field names? string[]    the namespaces that any other scope names, if it forbids stores (lib/rules/retained.lua)
 ---@field divides? true      its split_key says where the buckets of its namespace may be divided
 
 ---@class kv.RuleTable
@@ -62,6 +64,7 @@ local PEERS_MAX = 9
 ---@field rules kv.TableRule[]
 ---@field places? string  for each segment a byte: the most voters that usable stores can hold for it, if that is too few
 ---@field namespaces integer  the greatest id of the namespaces that it was made for
+---@field followers? integer[]  the ids of the namespaces whose keys are placed like other keys (lib/rules/records.lua)
 ---@field version? integer  of the cluster, if it needs more than 3
 ---@field max_down_ms? integer  the greatest of the rules: for so long the PD leader saves a store's silence for the next one
 ---@field machines? integer[]  if stores share machines: for each store the first column of its machine
@@ -194,6 +197,10 @@ local function make_row(rule, stores)
       if not given[hook] then return true end
       return hooks.allows(rule, hook, store, params)
     end)
+  end
+  if row.voter and row.learner and rule.scope.namespace and not row.family then
+    row.names = {}
+    for i, part in ipairs(rule.scope.parts or { rule.scope }) do row.names[i] = part.namespace end
   end
   return row
 end
@@ -348,19 +355,19 @@ local function check_segment(saved, segment, stores, replicas, report)
   end
   local why_missed, minimum = find_missed_minimum(saved, segment.rules, count.voters, replicas)
   if why_missed and minimum then report(minimum, 'min_per', why_missed) end
-  local copies = count.learners + math.min(counting and counting.voters or replicas, count.replicas - count.learners)
+  local peers = count.learners + math.min(counting and counting.voters or replicas, count.replicas - count.learners)
   if learning and learning.learner_label then
     local learners, why_short = areas.count(saved, learning, stores, forbidden(segment.rules, 'learner'))
-    copies = math.min(copies, learners + (counting and counting.voters or replicas))
+    peers = math.min(peers, learners + (counting and counting.voters or replicas))
     local remedy = type(learning.learners_each) == 'table' and 'correct the name or the count' or 'leave these out with may_learn'
     if why_short then report(learning, 'learners', why_short .. ': add such a store, or ' .. remedy) end
-    if copies > PEERS_MAX then
+    if peers > PEERS_MAX then
       report(learning, 'learners', ('voters and learners add up to %d, but a region has at most %d replicas: allow fewer stores'):format(
-        copies, PEERS_MAX))
+        peers, PEERS_MAX))
     end
-  elseif learning and learning.learners == 'all' and copies > PEERS_MAX then
+  elseif learning and learning.learners == 'all' and peers > PEERS_MAX then
     report(learning, 'learners', ("learners = 'all' needs up to %d replicas, but a region has at most %d: allow fewer stores"):format(
-      copies, PEERS_MAX))
+      peers, PEERS_MAX))
   end
   return string.char(places or ENOUGH)
 end
@@ -475,9 +482,9 @@ end
 ---@param namespaces table<string, kv.Namespace>
 ---@return kv.RuleTable
 function hard.tabulate(rules, digest, stores, namespaces)
-  local saved = { digest = digest, stores = {}, values = {}, rules = {}, namespaces = 0 }
+  local saved = { digest = digest, stores = {}, values = {}, rules = {}, namespaces = 0, followers = records.homes(namespaces) }
   local checked, problems, ranges_of, reserving, usable = {}, 0, members.resolver(namespaces), {}, {}
-  local rows = rule_rows.new(checked, records.adder(rules, namespaces))
+  local rows, with_copies = rule_rows.new(checked, records.adder(rules, namespaces)), copies.resolver(namespaces)
   local function report(row, field, why)
     if row.problem then return end
     local rule = checked[row]
@@ -492,7 +499,8 @@ function hard.tabulate(rules, digest, stores, namespaces)
   saved.machines = machines.first_columns(stores)
   for _, rule in ipairs(rules) do
     local rated = make_row(rule, stores) -- the hooks of a rule without a range run too, so that their errors show at once
-    local covered, why = ranges_of(rule.scope)
+    local is_hard = having({ rated }, 'voter', 'learner', 'leader', 'voters', 'learners', 'min_per')[1]
+    local covered, why = (is_hard and with_copies or ranges_of)(rule.scope)
     local own = rows:of_rule(rule, rated, covered, why ~= nil)
     for _, row in ipairs(own) do
       saved.rules[#saved.rules + 1] = row

@@ -152,6 +152,8 @@ local function range_of(list)
   return range
 end
 
+members.range_of = range_of
+
 --- Divides the range of a family into that of the members that fail a test, and that of those that pass it.
 ---@param range kv.FamilyRange
 ---@param test fun(member: kv.Member): any
@@ -200,15 +202,6 @@ local function list_members(family, namespaces, find)
     end
   end
   return list
-end
-
---- Returns the keys that a family has, or of the whole cluster leaves out, in these namespaces; nil if there are none.
----@param family kv.Family
----@param namespaces table<string, kv.Namespace>
----@return kv.FamilyRange?
-function members.among(family, namespaces)
-  local list = list_members(family, namespaces, finder_of(namespaces))
-  return list[1] and range_of(list)
 end
 
 --- The same as ranges.resolver(), but also for scopes with patterns. A family without members has no range and no reason.

@@ -5,6 +5,7 @@
 --   namespaces   [ tenant-a )[ shop )[ tenant-b )
 --   retained     [ ........ )
 --   extended     [ ........ )        [ ........ )
+local copies = require 'lib.rules.copies'
 local exclusive = require 'lib.rules.exclusive'
 local members = require 'lib.rules.members'
 local ranges = require 'lib.rules.ranges'
@@ -17,15 +18,29 @@ local copy_of = members.copy_of
 
 local ENOUGH = '\255' -- in `places`
 
+--- Returns the family of a row. One that only has the `names` of its scope takes all keys of these.
+---@param row kv.TableRule
+---@return kv.Family?
+local function family_of(row)
+  local items = {}
+  for i, name in ipairs(row.names or {}) do
+    items[i] = { namespace = name, from = '\0', to = '\1', is_pattern = false, excludes = false }
+  end
+  return row.family or items[1] and { items = items, has_members = false, is_cluster = false }
+end
+
 --- Gives a row the keys of new members; one for the whole cluster loses those that it leaves out.
 ---@param row kv.TableRule
 ---@param newer table<string, kv.Namespace>
 ---@param add_records fun(range: kv.Range, scope: table): kv.Range
 local function add_members(row, newer, add_records)
-  local range = members.among(row.family, newer)
-  if not range then return end
-  local keys = add_records(range, { namespace = true })
-  local all = ranges.of_bounds(row.family.is_cluster and ranges.minus(ranges.bounds(row), ranges.bounds(keys)) or ranges.join { row, keys })
+  local family = assert(family_of(row))
+  local range = copies.resolver(newer)({ family = family, namespace = not family.is_cluster and '' or nil } --[[@as kv.Scope]])[1]
+  local bounds = range and ranges.bounds(range) or {}
+  if family.is_cluster then bounds = ranges.minus({ '', ranges.END }, bounds) end
+  if not bounds[1] then return end
+  local keys = add_records(ranges.of_bounds(bounds) --[[@as kv.Range]], { namespace = true })
+  local all = ranges.of_bounds(family.is_cluster and ranges.minus(ranges.bounds(row), ranges.bounds(keys)) or ranges.join { row, keys })
   row.from, row.to, row.gaps, row.members = all.from, all.to, all.gaps, row.members and row.members + #range.members
 end
 
@@ -45,13 +60,13 @@ local function places_of(hard, rows)
   return table.concat(bytes)
 end
 
---- Returns the table with the namespaces that were created after it; nil if there are none, or it has no family.
+--- Returns the table with the namespaces that were created after it; nil if there are none, or no row depends on names.
 ---@param hard kv.HardRules
 ---@param namespaces table<string, kv.Namespace>
 ---@return kv.RuleTable?
 function retained.extend(hard, namespaces)
   local saved, newer, has_family = copy_of(hard.saved), {}, false
-  for _, row in ipairs(saved.rules) do has_family = has_family or row.family ~= nil end
+  for _, row in ipairs(saved.rules) do has_family = has_family or family_of(row) ~= nil end
   for name, namespace in pairs(has_family and namespaces or {}) do
     if namespace.id > hard.saved.namespaces then newer[name], saved.namespaces = namespace, math.max(saved.namespaces, namespace.id) end
   end
@@ -65,7 +80,7 @@ function retained.extend(hard, namespaces)
       rows[i] = exclusive.row(first, of_rule)
     elseif first and row.name == first.name then
       table.insert(of_rule, rows[i])
-    elseif row.family then
+    elseif family_of(row) then
       of_rule = { rows[i] }
       add_members(rows[i], newer, add_records)
     end

@@ -76,6 +76,7 @@ static void add_namespace(void *user, const struct storage_namespace *ns)
                   .name = pb_copy(&a->arena, BYTES(ns->name)),
                   .mode = pb_copy(&a->arena, BYTES(mode.text)),
                   .function = pb_copy(&a->arena, ns->function),
+                  .origin = pb_copy(&a->arena, ns->origin),
                   .replicas = pd_get_replicas(a->node->pd, ns->id),
                   .has_app = pd_revisions_has_app(a->node->pd, ns->id),
                   .cluster_version = has_new_rows ? PD_VERSION_REDIS_ROWS : 0,

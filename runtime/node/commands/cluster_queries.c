@@ -188,6 +188,8 @@ static void list_namespace(void *user, const struct storage_namespace *ns)
     value_set_number(v, "replicas", node_cluster_replicas(list->node, ns->id));
     if (ns->restoring)
         value_put_bool(value_set(v, "restoring"), true);
+    if (ns->origin.len > 0)
+        value_put_bytes(value_set(v, "origin"), ns->origin);
     if (ns->function.len > 0)
         value_put_bytes(value_set(v, ns->mode.merges ? "merge" : "shard"), ns->function);
     if (ns->mode.slots.bits > 0)

@@ -124,6 +124,7 @@ void node_keys_create(struct node *n, const struct value *arguments,
         .mode = value_get_bytes(arguments, "mode", BYTES("")),
         .merge = value_get_bytes(arguments, "merge", BYTES("")),
         .shard = value_get_bytes(arguments, "shard", BYTES("")),
+        .origin = value_get_bytes(arguments, "origin", BYTES("")),
         /* an invalid number becomes UINT32_MAX, which is refused */
         .replicas = replicas >= 0 && replicas <= UINT32_MAX ? (uint32_t)replicas : UINT32_MAX,
         .restoring = value_get_bool(arguments, "restoring", false),

@@ -158,6 +158,7 @@ struct pd_namespace_view {
     uint32_t id, replicas;
     char name[65];
     struct mode mode;
+    char origin[256]; /* as in struct storage_namespace */
 };
 struct pd_rules;
 struct value;

@@ -127,6 +127,9 @@ static void view_namespace(void *user, const struct storage_namespace *ns)
     *v = (struct pd_namespace_view){ .id = ns->id,
                                      .replicas = own != 0 ? own : pd->config.repair.replicas };
     snprintf(v->name, sizeof v->name, "%s", ns->name);
+    if (ns->origin.len > 0)
+        snprintf(v->origin, sizeof v->origin, "%.*s", (int)ns->origin.len,
+                 (const char *)ns->origin.data);
     v->mode = ns->mode;
 }
 

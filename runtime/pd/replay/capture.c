@@ -54,6 +54,8 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
     value_set_text(line, "mode", ns->mode.text);
     set_count(line, "replicas", pd_replicas_get(&lines->pd->replicas, ns->id));
     set_flag(line, "has_function", ns->function.len > 0);
+    if (ns->origin.len > 0)
+        value_put_bytes(value_set(line, "origin"), ns->origin);
     pd_capture_put(line, lines->out);
 }
 

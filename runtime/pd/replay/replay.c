@@ -316,5 +316,6 @@ void pd_replay_free(struct pd_replay *r)
     mvcc_mem_free(r->memory);
     value_put_nil(&r->changes);
     free(r->namespaces);
+    arena_free(&r->origins);
     free(r);
 }

@@ -1,6 +1,7 @@
 /* What the files of a replay share. */
 #pragma once
 
+#include "base/arena.h"
 #include "mvcc/history.h"
 #include "pd/replay.h"
 #include "pd_int.h"
@@ -20,6 +21,7 @@ struct pd_replay {
     struct map stores; /* struct ideal_store, by id */
     struct storage_namespace *namespaces;
     size_t namespace_count, namespace_cap;
+    struct arena origins; /* of `namespaces` */
     uint64_t rules_digest;
     bool hurries;
     double copy_bytes_per_s; /* 0: a copy takes no time */

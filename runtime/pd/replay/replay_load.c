@@ -7,6 +7,7 @@
 
 #include "base/must.h"
 #include "pd/capture.h"
+#include "decode/message.h"
 
 #define NUMBER_MAX 9e15 /* of ids, sizes, times and rates */
 enum { STORES_MAX = 10000 };
@@ -15,7 +16,7 @@ enum { STORES_MAX = 10000 };
 
 static const char field_names[] =
     "type version at_ms params interval_ms instructions memory_bytes id name mode replicas "
-    "has_function address state labels flags maintenance_ms last_heartbeat_ms capacity_bytes "
+    "has_function origin address state labels flags maintenance_ms last_heartbeat_ms capacity_bytes "
     "available_bytes cpu sync_ms text start_key leader voters learners bytes keys middle_key age_ms "
     "cooldown_ms forced from to to_learner reads_per_s writes_per_s read_bytes_per_s "
     "write_bytes_per_s request_zones samples regions round_trips_ms cpu_ms_per_s ";
@@ -103,6 +104,9 @@ static err_t add_namespace(struct pd_replay *r, struct line *l, struct err *e)
     };
     double replicas = number_in(l, "replicas", value_get(l->fields, "replicas"), PD_REPLICAS_MAX);
     copy_text(l, "name", text(l, "name"), ns.name, sizeof ns.name);
+    char origin[sizeof(struct pd_namespace_view){ 0 }.origin] = "";
+    copy_text(l, "origin", text(l, "origin"), origin, sizeof origin);
+    ns.origin = from_pb(pb_copy(&r->origins, BYTES(origin)));
     (void)check(l, "mode", ns.mode.kind != MODE_UNKNOWN);
     (void)check(l, "id",
                 r->namespace_count == 0 || ns.id > r->namespaces[r->namespace_count - 1].id);

@@ -433,6 +433,10 @@ static void push_namespaces(lua_State *L, struct view *view, size_t unused)
         lua_setfield(L, -2, "hashed");
         lua_pushnumber(L, 1u << ns->mode.slots.bits);
         lua_setfield(L, -2, "slots");
+        if (ns->origin[0] != '\0') {
+            lua_pushstring(L, ns->origin);
+            lua_setfield(L, -2, "origin");
+        }
         lua_setfield(L, -2, ns->name);
     }
 }

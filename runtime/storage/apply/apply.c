@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/array.h"
@@ -703,29 +704,40 @@ static err_t apply_fill(struct apply *apply, const struct command *command,
         command->expected_version > lowest ? command->expected_version : lowest, e);
 }
 
+/* Writes the row of a namespace, and notes the change with these flags. ERR_NOMEM. */
+static err_t put_namespace(struct apply *apply, uint32_t id, const struct layout_namespace *ns,
+                           uint64_t flags)
+{
+    uint8_t key[5];
+    char names[LAYOUT_NAME_MAX + 1 + LAYOUT_ORIGIN_MAX + 1];
+    layout_namespace_key(id, key);
+    buf_clear(&apply->value);
+    err_t rc = layout_namespace(ns, &apply->value);
+    if (rc != ERR_OK)
+        return rc;
+    apply->ops->put(apply->batch, ENGINE_META, bytes_from(key, sizeof key),
+                    buf_bytes(&apply->value));
+    snprintf(names, sizeof names, ns->origin.len > 0 ? "%.*s %.*s" : "%.*s", (int)ns->name.len,
+             (const char *)ns->name.data, (int)ns->origin.len, (const char *)ns->origin.data);
+    apply_note_change(apply, BACKUP_NAMESPACE, id,
+                      flags | (ns->restoring ? BACKUP_IS_RESTORING : 0), BYTES(names), ns->mode);
+    return ERR_OK;
+}
+
 /* Creates a namespace. The command's key is the name of the namespace, and its value the mode. */
 static err_t apply_namespace(struct apply *apply, const struct command *command,
                              struct storage_result *result, struct err *e)
 {
-    err_t rc = namespaces_stage(apply->namespaces, command->namespace_id, command->key,
-                                command->value, command->restoring);
+    const struct layout_namespace ns = { command->key, command->value, command->origin,
+                                         command->restoring };
+    err_t rc = namespaces_stage(apply->namespaces, command->namespace_id, &ns);
     if (rc == ERR_ALREADY_EXISTS || rc == ERR_RESOURCE_EXHAUSTED) {
         result->rc = rc;
         return ERR_OK;
     }
-    uint8_t key[5];
-    layout_namespace_key(command->namespace_id, key);
-    buf_clear(&apply->value);
     if (rc == ERR_OK)
-        rc = layout_namespace(command->key, command->value, command->restoring, &apply->value);
-    if (rc != ERR_OK)
-        return err_set(e, rc, "no memory to apply a command");
-    apply->ops->put(apply->batch, ENGINE_META, bytes_from(key, sizeof key),
-                    buf_bytes(&apply->value));
-    apply_note_change(apply, BACKUP_NAMESPACE, command->namespace_id,
-                      BACKUP_IS_NEW | (command->restoring ? BACKUP_IS_RESTORING : 0), command->key,
-                      command->value);
-    return ERR_OK;
+        rc = put_namespace(apply, command->namespace_id, &ns, BACKUP_IS_NEW);
+    return rc == ERR_OK ? rc : err_set(e, rc, "no memory to apply a command");
 }
 
 /* Drops a namespace, sets its history, or renames it: then the command's key is the new name, and its value the old
@@ -746,23 +758,16 @@ static err_t apply_namespace_change(struct apply *apply, const struct command *c
         result->rc = rc;
         return ERR_OK;
     }
-    uint8_t key[5];
     struct buf mode = { 0 };
-    layout_namespace_key(command->namespace_id, key);
-    buf_clear(&apply->value);
     if (rc == ERR_OK)
         rc = mode_put_stored(&ns->mode, ns->function, &mode);
     if (rc == ERR_OK)
-        rc = layout_namespace(BYTES(ns->name), buf_bytes(&mode), ns->restoring, &apply->value);
-    if (rc == ERR_OK)
-        apply_note_change(apply, BACKUP_NAMESPACE, ns->id, ns->restoring ? BACKUP_IS_RESTORING : 0,
-                          BYTES(ns->name), buf_bytes(&mode));
+        rc = put_namespace(apply, ns->id,
+                           &(struct layout_namespace){ BYTES(ns->name), buf_bytes(&mode),
+                                                       ns->origin, ns->restoring },
+                           /* flags */ 0);
     buf_free(&mode);
-    if (rc != ERR_OK)
-        return err_set(e, rc, "no memory to apply a command");
-    apply->ops->put(apply->batch, ENGINE_META, bytes_from(key, sizeof key),
-                    buf_bytes(&apply->value));
-    return ERR_OK;
+    return rc == ERR_OK ? rc : err_set(e, rc, "no memory to apply a command");
 }
 
 /* Raises the end of the TSO window, the upper bound for timestamps. If another leader has already raised it that far,

@@ -73,7 +73,8 @@ static const struct field fields[][FIELDS_MAX] = {
     [COMMAND_NAMESPACE] = { [PB_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
                             [PB_NAMESPACE_NAME] = FIELD(FIELD_BYTES, key),
                             [PB_NAMESPACE_MODE] = FIELD(FIELD_BYTES, value),
-                            [PB_NAMESPACE_RESTORING] = FIELD(FIELD_BOOL, restoring) },
+                            [PB_NAMESPACE_RESTORING] = FIELD(FIELD_BOOL, restoring),
+                            [PB_NAMESPACE_ORIGIN] = FIELD(FIELD_BYTES, origin) },
     [COMMAND_TSO] = { [PB_TSO_WINDOW_WINDOW_MS] = FIELD(FIELD_FIXED64, window_end_ms) },
     [COMMAND_EVENTUAL] = { [PB_EVENTUAL_WRITE_NAMESPACE_ID] = FIELD(FIELD_U32, namespace_id),
                            [PB_EVENTUAL_WRITE_KEY] = FIELD(FIELD_BYTES, key),
@@ -255,6 +256,18 @@ static bool is_valid_name(struct bytes name)
     return is_valid;
 }
 
+static bool is_valid_origin(struct bytes origin)
+{
+    for (size_t start = 0, i = 0; origin.len > 0 && i <= origin.len; i++) {
+        if (i < origin.len && origin.data[i] != ' ')
+            continue;
+        if (!is_valid_name(bytes_from(origin.data + start, i - start)))
+            return false;
+        start = i + 1;
+    }
+    return origin.len <= LAYOUT_ORIGIN_MAX;
+}
+
 static err_t check_namespace(const struct command *command, struct err *e)
 {
     if (!is_valid_name(command->key) ||
@@ -267,6 +280,11 @@ static err_t check_namespace(const struct command *command, struct err *e)
             e, ERR_INVALID_ARGUMENT,
             "a namespace mode must be \"strong\", \"eventual\", \"hash:N\" or \"assertion:N\" (N: "
             "number of buckets)");
+    if (!is_valid_origin(command->origin))
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "an origin must be names of namespaces with one space between them, and at most %d bytes",
+            LAYOUT_ORIGIN_MAX);
     if (command->namespace_id < 2)
         return err_set(e, ERR_INVALID_ARGUMENT, "namespace ids 0 and 1 are taken: use 2 or above");
     return ERR_OK;

@@ -83,7 +83,10 @@ struct command {
     /* Borrowed from the body. NAMESPACE: name and mode. RENAME: new and old name. SPLIT, MERGE, FENCE and SYSTEM have
      * no key, and `value` is the whole body. */
     struct bytes key, value;
-    struct bytes last_key; /* TXN: the highest key, while `key` is the lowest */
+    union {
+        struct bytes last_key; /* TXN: the highest key, while `key` is the lowest */
+        struct bytes origin;   /* NAMESPACE: as in struct storage_namespace */
+    };
     uint64_t
         expected_version; /* CAS, CAS_DELETE; ROW: the version of the row; HISTORY: the seconds */
     uint32_t fill;        /* ROW: enum command_fill */

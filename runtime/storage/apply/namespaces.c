@@ -22,7 +22,7 @@ struct table {
 struct row {
     struct storage_namespace ns;
     struct row *older;
-    uint8_t function[]; /* the bytes of ns.function */
+    uint8_t function[]; /* the bytes of ns.function, and then of ns.origin */
 };
 
 struct namespaces {
@@ -55,15 +55,17 @@ static const struct storage_namespace *find_by_name(const struct table *table, s
 /* Returns a row with these values: the current table's row if it is equal, otherwise a new one. NULL: out of memory. */
 static const struct storage_namespace *find_or_add_row(struct namespaces *all, uint32_t id,
                                                        struct bytes name, struct mode mode,
-                                                       struct bytes function, bool restoring)
+                                                       struct bytes function, struct bytes origin,
+                                                       bool restoring)
 {
     const struct table *table = current_table(all);
     const struct storage_namespace *existing = table != NULL ? find_by_id(table, id) : NULL;
     if (existing != NULL && bytes_equal(BYTES(existing->name), name) &&
         strcmp(existing->mode.text, mode.text) == 0 && bytes_equal(existing->function, function) &&
-        existing->restoring == restoring && existing->mode.history_since == mode.history_since)
+        bytes_equal(existing->origin, origin) && existing->restoring == restoring &&
+        existing->mode.history_since == mode.history_since)
         return existing;
-    struct row *row = calloc(1, sizeof *row + function.len);
+    struct row *row = calloc(1, sizeof *row + function.len + origin.len);
     if (row == NULL)
         return NULL;
     /* command_check() or layout_take_namespace() has checked the length */
@@ -73,6 +75,9 @@ static const struct storage_namespace *find_or_add_row(struct namespaces *all, u
     row->ns.mode = mode;
     memcpy(row->function, function.data, function.len);
     row->ns.function = bytes_from(row->function, function.len);
+    if (origin.len > 0)
+        memcpy(row->function + function.len, origin.data, origin.len);
+    row->ns.origin = bytes_from(row->function + function.len, origin.len);
     row->ns.restoring = restoring;
     row->older = all->rows;
     all->rows = row;
@@ -138,17 +143,17 @@ static err_t load_rows(struct namespaces *all, const struct engine_ops *ops, str
                        struct err *e)
 {
     struct engine_iter *iter;
-    struct bytes key, value, name, mode;
+    struct bytes key, value;
+    struct layout_namespace stored;
     uint32_t id;
-    bool restoring;
     /* the keys of namespaces begin with 'n' (layout.h) */
     err_t rc = ops->scan(engine, ENGINE_META, BYTES("n"), BYTES("o"), &iter, e);
     if (rc != ERR_OK)
         return rc;
     while (rc == ERR_OK && ops->iter_next(iter, &key, &value)) {
-        rc = layout_take_namespace(key, value, &id, &name, &mode, &restoring);
+        rc = layout_take_namespace(key, value, &id, &stored);
         if (rc == ERR_OK)
-            rc = namespaces_stage(all, id, name, mode, restoring);
+            rc = namespaces_stage(all, id, &stored);
         if (rc == ERR_NOMEM)
             err_set(e, rc, "no memory for namespaces");
         else if (rc != ERR_OK)
@@ -166,9 +171,8 @@ err_t namespaces_load(struct namespaces *all, const struct engine_ops *ops, stru
     assert(all->staged == NULL);
     /* begins with an empty table, not with a copy of the current one, because all rows are read again */
     all->staged = calloc(1, sizeof *all->staged);
-    err_t rc = all->staged != NULL ? namespaces_stage(all, 1, BYTES("default"), BYTES("strong"),
-                                                      /* restoring */ false)
-                                   : ERR_NOMEM;
+    const struct layout_namespace first = { .name = BYTES("default"), .mode = BYTES("strong") };
+    err_t rc = all->staged != NULL ? namespaces_stage(all, 1, &first) : ERR_NOMEM;
     if (rc == ERR_OK)
         rc = load_rows(all, ops, engine, e);
     else
@@ -221,18 +225,20 @@ static bool has_room(const struct table *table, uint32_t id)
                ((uint16_t)id >= NAMESPACES_LATE_ID ? NAMESPACES_EVER_MAX : NAMESPACES_EARLY_MAX);
 }
 
-err_t namespaces_stage(struct namespaces *all, uint32_t id, struct bytes name, struct bytes mode,
-                       bool restoring)
+err_t namespaces_stage(struct namespaces *all, uint32_t id, const struct layout_namespace *stored)
 {
     const struct table *base = newest_table(all);
-    if (find_by_id(base, id) != NULL || find_by_name(base, name) != NULL)
+    if (find_by_id(base, id) != NULL || find_by_name(base, stored->name) != NULL)
         return ERR_ALREADY_EXISTS;
     struct bytes function;
-    struct mode parsed = mode_parse_stored(mode, &function);
+    struct mode parsed = mode_parse_stored(stored->mode, &function);
     if (parsed.kind != MODE_DROPPED /* only while the table is loaded */ && !has_room(base, id))
         return ERR_RESOURCE_EXHAUSTED;
     const struct storage_namespace *row;
-    return stage_row(all, find_or_add_row(all, id, name, parsed, function, restoring), &row);
+    return stage_row(
+        all,
+        find_or_add_row(all, id, stored->name, parsed, function, stored->origin, stored->restoring),
+        &row);
 }
 
 err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name,
@@ -244,8 +250,9 @@ err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool frees_name
     struct bytes name = BYTES(frees_name ? "" : old->name);
     struct mode dropped = mode_make(MODE_DROPPED, (struct slots){ 0 }, /* merges */ false);
     dropped.history_since = old->mode.history_since;
-    return stage_row(all, find_or_add_row(all, id, name, dropped, BYTES(""), /* restoring */ false),
-                     ret);
+    return stage_row(
+        all, find_or_add_row(all, id, name, dropped, BYTES(""), BYTES(""), /* restoring */ false),
+        ret);
 }
 
 err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes from,
@@ -263,7 +270,7 @@ err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes 
     if (mode.history_since != 0 && stamp > mode.history_since)
         mode.history_since = stamp;
     const struct storage_namespace *row =
-        find_or_add_row(all, id, to, mode, old->function, /* restoring */ false);
+        find_or_add_row(all, id, to, mode, old->function, old->origin, /* restoring */ false);
     return stage_row(all, row, ret);
 }
 
@@ -276,8 +283,10 @@ err_t namespaces_stage_history(struct namespaces *all, uint32_t id, uint64_t his
     struct mode mode = history_s != old->mode.history_s
                            ? mode_with_history(&old->mode, (uint32_t)history_s, stamp)
                            : old->mode;
-    return stage_row(
-        all, find_or_add_row(all, id, BYTES(old->name), mode, old->function, old->restoring), ret);
+    return stage_row(all,
+                     find_or_add_row(all, id, BYTES(old->name), mode, old->function, old->origin,
+                                     old->restoring),
+                     ret);
 }
 
 void namespaces_publish(struct namespaces *all)

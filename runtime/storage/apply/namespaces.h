@@ -43,11 +43,11 @@ MUST_USE err_t namespaces_find(struct namespaces *all, struct bytes name,
 /* Returns the id that the next namespace gets. */
 uint32_t namespaces_next(struct namespaces *all);
 
-/* Apply thread only. Adds a namespace, which readers see after namespaces_publish(). `mode`: the mode, then a newline
- * and the Lua function if it has one. `restoring`: a restore is filling the namespace. ERR_ALREADY_EXISTS: the id or
- * the name is taken; ERR_RESOURCE_EXHAUSTED: a limit is reached; ERR_NOMEM. */
-MUST_USE err_t namespaces_stage(struct namespaces *all, uint32_t id, struct bytes name,
-                                struct bytes mode, bool restoring);
+struct layout_namespace;
+/* Apply thread only. Adds a namespace, which readers see after namespaces_publish(). ERR_ALREADY_EXISTS: the id or the
+ * name is taken; ERR_RESOURCE_EXHAUSTED: a limit is reached; ERR_NOMEM. */
+MUST_USE err_t namespaces_stage(struct namespaces *all, uint32_t id,
+                                const struct layout_namespace *stored);
 /* Apply thread only. Ends the restore of namespace `id`, and renames it from `from` to `to`. `*ret` gets the renamed
  * namespace, which readers see after namespaces_publish(). ERR_NOT_FOUND: there is no such namespace, its name is not
  * `from`, it is dropped, or it is namespace 1; ERR_ALREADY_EXISTS: `to` is taken; ERR_NOMEM. Its history begins at

@@ -224,6 +224,8 @@ struct storage_namespace {
     struct mode mode;
     /* Lua source of the merge function if `mode.merges`, else of the shard function; empty: none */
     struct bytes function;
+    /* For a copy: the names of the namespaces that its rows come from, with spaces between them; else empty */
+    struct bytes origin;
     bool restoring; /* `flotilla restore` is still filling the namespace */
 };
 /* A dropped namespace keeps its id and has MODE_DROPPED. It has no function, and no name once that is free again. */
