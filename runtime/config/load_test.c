@@ -437,6 +437,12 @@ static const struct {
     { "while true do end", "n.lua" },
     { "local t = {} t.t = t return t", "n.lua" },
     { "return require('x')", "n.lua" },
+    { "return {\n role = gateway }", "n.lua:2: gateway is not defined: write text in quotes" },
+    { "return { region = { lease_reads = False } }", "n.lua:1: False is not defined" },
+    { "return {\n\n memory_bytes = \u201c1GiB\u201d }",
+      "n.lua:3: \u201c1GiB\u201d is not defined" },
+    { "return { role = \u2018gateway\u2019 }", "in plain quotes" },
+    { "return {\n data_dir = \u201c/var/lib\u201d }", "n.lua:2:" },
     { "error('no config today')", "no config today" },
     { "return { data_dir = ('x'):rep(1e9) }", "n.lua" },
 };
