@@ -106,6 +106,16 @@ bool date_parse(const char *text, uint64_t now_ms, uint64_t *ret)
     return seconds >= 0;
 }
 
+/* In London the offset is 0 only in winter. */
+static bool is_on_utc(time_t at)
+{
+    struct tm local, other_season;
+    time_t before = at - 182 * DAY_S;
+    tzset();
+    return localtime_r(&at, &local) != NULL && local.tm_gmtoff == 0 &&
+           localtime_r(&before, &other_season) != NULL && other_season.tm_gmtoff == 0;
+}
+
 err_t date_check_zone(const char *text, uint64_t now_ms, struct err *e)
 {
     struct date d;
@@ -117,19 +127,18 @@ err_t date_check_zone(const char *text, uint64_t now_ms, struct err *e)
                        "\"%s\" is not the local time zone on that day, and other names are "
                        "ambiguous. Write an offset such as -05:00 in its place",
                        d.zone);
-    if (d.zone[0] != '\0' || seconds_of(&d) <= now + MINUTE_S)
+    if (d.zone[0] != '\0' || is_on_utc(seconds_of(&d)))
         return ERR_OK;
     struct tm local = d.tm;
     local.tm_isdst = -1;
-    if (mktime(&local) > now)
-        return ERR_OK;
+    (void)mktime(&local);
     char written[40];
     size_t len = strftime(written, sizeof written, "%FT%T", &d.tm);
     if (d.ms != 0)
         snprintf(written + len, sizeof written - len, ".%03u", d.ms);
-    long east = local.tm_gmtoff / MINUTE_S;
+    long minutes = labs(local.tm_gmtoff) / MINUTE_S;
     return err_set(e, ERR_INVALID_ARGUMENT,
-                   "a time without a zone is UTC, and so this one is in the future. For local time "
-                   "write %s+%02ld:%02ld, and for UTC %sZ",
-                   written, east / 60, east % 60, written);
+                   "a time without a zone is ambiguous, because this machine is not on UTC. For "
+                   "local time write %s%c%02ld:%02ld, and for UTC %sZ",
+                   written, local.tm_gmtoff < 0 ? '-' : '+', minutes / 60, minutes % 60, written);
 }

@@ -10,7 +10,6 @@
  * the local one: other names are ambiguous. Without a year, it is the last such time up to a day after `now_ms`.
  * False: the text is no such time. */
 bool date_parse(const char *text, uint64_t now_ms, uint64_t *ret);
-/* For a time that must be in the past. ERR_INVALID_ARGUMENT, with both spellings: it has no zone, is over a minute
- * ahead as UTC, and has passed as local time. Also for the name of a zone that is not the local one.
- * Any other text gives ERR_OK. */
+/* For a time that a user has typed. ERR_INVALID_ARGUMENT, with both spellings: it has no zone, and the local zone is
+ * not UTC. Also for the name of a zone that is not the local one. Any other text gives ERR_OK. */
 MUST_USE err_t date_check_zone(const char *text, uint64_t now_ms, struct err *e);

@@ -62,18 +62,23 @@ TEST(date_parse_guesses_nothing)
         CHECK_EQ(date_ms(invalid[i]), 0);
 }
 
-TEST(date_check_zone_refuses_only_what_has_passed_as_local_time_alone)
+TEST(date_check_zone_takes_a_time_without_a_zone_only_on_utc)
 {
     struct err e = { 0 };
     date_set_zone(BERLIN);
-    CHECK_EQ(date_check_zone("2026-01-02 13:05:05", THEN_MS, &e), ERR_OK);
-    CHECK_EQ(date_check_zone("2026-01-02 13:05:06", THEN_MS, &e), ERR_INVALID_ARGUMENT);
+    CHECK_EQ(date_check_zone("2025-07-02 13:05:05", THEN_MS, &e), ERR_INVALID_ARGUMENT);
+    CHECK(strstr(e.msg, "2025-07-02T13:05:05+02:00"));
     CHECK_EQ(date_check_zone("Jan 02 14:04:05.5", THEN_MS, &e), ERR_INVALID_ARGUMENT);
     CHECK(strstr(e.msg, "2026-01-02T14:04:05.500+01:00, and for UTC 2026-01-02T14:04:05.500Z"));
-    CHECK_EQ(date_check_zone("2026-01-02 14:04:06", THEN_MS, &e), ERR_OK);
     CHECK_EQ(date_check_zone("2026-01-02 14:00:00Z", THEN_MS, &e), ERR_OK);
-    date_set_zone("EST5");
-    CHECK_EQ(date_check_zone("2026-01-02 14:00:00", THEN_MS, &e), ERR_OK);
+    CHECK_EQ(date_check_zone("1767359045.5", THEN_MS, &e), ERR_OK);
+    date_set_zone("NST3:30");
+    CHECK_EQ(date_check_zone("2026-01-02 08:00:00", THEN_MS, &e), ERR_INVALID_ARGUMENT);
+    CHECK(strstr(e.msg, "2026-01-02T08:00:00-03:30"));
+    date_set_zone("GMT0BST,M3.5.0/1,M10.5.0");
+    CHECK_EQ(date_check_zone("2026-01-02 08:00:00", THEN_MS, &e), ERR_INVALID_ARGUMENT);
+    date_set_zone("UTC0");
+    CHECK_EQ(date_check_zone("2026-01-02 08:00:00", THEN_MS, &e), ERR_OK);
 }
 
 TEST(date_check_zone_names_a_zone_that_is_not_the_local_one)

@@ -55,15 +55,15 @@ PRIMITIVE(parse_duration)
     return code;
 }
 
-/* With `is_literal`, a number is always a stamp. Otherwise the text is that of --at. */
+/* Reads the `text` of an `option`. With `is_literal`, a number is always a stamp. Otherwise it is read as for --at. */
 PRIMITIVE(parse_stamp)
 {
-    uint64_t now_ms = value_get_bool(in, "is_literal", false) ? 0 : (uint64_t)time(NULL) * 1000,
-             stamp;
+    uint64_t now_ms = (uint64_t)time(NULL) * 1000, stamp;
     struct err e = { 0 };
-    if (now_ms != 0 && date_check_zone(field(r, in, "text"), now_ms, &e) != ERR_OK)
-        return cli_usage(r->cli, "--at: %s", e.msg);
-    if (text_stamp(field(r, in, "text"), now_ms, &stamp))
+    if (date_check_zone(field(r, in, "text"), now_ms, &e) != ERR_OK)
+        return cli_usage(r->cli, "%s: %s", field(r, in, "option"), e.msg);
+    if (text_stamp(field(r, in, "text"), value_get_bool(in, "is_literal", false) ? 0 : now_ms,
+                   &stamp))
         value_put_u64(ret, stamp);
     return CLI_OK;
 }

@@ -17,7 +17,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     struct err e = { 0 };
     FUZZ_CHECK(text != NULL);
     bool is_time = date_parse(text, NOW_MS, &ms);
-    FUZZ_CHECK(date_check_zone(text, NOW_MS, &e) == ERR_OK || !is_time || ms > NOW_MS);
+    FUZZ_CHECK(date_check_zone(text, NOW_MS, &e) == ERR_OK || !is_time ||
+               strstr(e.msg, "without a zone") != NULL);
     if (is_time && ms < YEAR_10000_MS) {
         units_print_time((int64_t)ms, printed);
         FUZZ_CHECK(date_parse(printed, NOW_MS, &again) && again / 1000 == ms / 1000);

@@ -107,10 +107,11 @@ static const struct cli_option follow_options[] = {
 static const struct cli_option changes_options[] = {
     REPOSITORY_KEY_OPTION,
     { "prefix", 0, "PREFIX", "all keys that begin with this, in place of KEY" },
-    { "since", 0, "WHEN", "a time or date in UTC, or an age like -2h (default: -1d)" },
+    { "since", 0, "WHEN", "a time or date, or an age like -2h (default: -1d)" },
     { "until", 0, "WHEN", "the same for the end (default: now)" },
     { "event", 0, "EVENT", "only put, delete, expire or drop" },
-    { "limit", 0, "N", "stop after so many; 0: never (default: 100)" },
+    { "limit", 0, "N",
+      "stop after so many; 0: never (default: 100 in a table on a terminal, else never)" },
     CODING_OPTIONS,
     REPOSITORY_CLUSTER_OPTION,
     { 0 },

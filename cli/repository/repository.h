@@ -11,7 +11,7 @@
 #define REPOSITORY_AT_OPTION                                                                       \
     {                                                                                              \
         "at", 0, "WHEN",                                                                           \
-            "of a repository: a time or date in UTC, an age like -2d, or the name of a backup"     \
+            "of a repository: a time or date, an age like -2d, or the name of a backup"            \
     }
 #define REPOSITORY_CLUSTER_OPTION                                                                  \
     {                                                                                              \

@@ -37,7 +37,7 @@ end
 ---@param text string
 ---@return number?
 local function parse_time(text)
-  local y, m, d, hour, minute, second = text:match '^(%d%d%d%d)%-(%d%d)%-(%d%d)T(%d%d):(%d%d):([%d.]+)Z$'
+  local y, m, d, hour, minute, second = text:match '^(%d%d%d%d)%-(%d%d)%-(%d%d)T(%d%d):(%d%d):([%d.]+)Z?$'
   if not y then return nil end
   y, m = y - (tonumber(m) <= 2 and 1 or 0), (m + 9) % 12
   local days = y * 365 + math.floor(y / 4) - math.floor(y / 100) + math.floor(y / 400) + math.floor((153 * m + 2) / 5) + d - 719469

@@ -26,7 +26,7 @@ run 0 listed '.[0] | .note[:4] + .cluster' && is held00112233445566778899aabbccd
 run 0 "$f" backup show "$repo" "${private[@]}" && errs "after $(listed '.[0].name') most rows were gone"
 run 0 "$f" backup show "$repo" "${private[@]}" --at "$(listed '.[0].name')" && errs "$(listed '.[0].time')"
 run 0 "$f" backup show "$repo" "${private[@]}" --at "$(listed '.[1].time[:10]')" && errs "$(listed '.[1].time')"
-run 1 "$f" backup show "$repo" "${private[@]}" --at 2001-01-01 && errs 'no backup is that old'
+TZ=UTC run 1 "$f" backup show "$repo" "${private[@]}" --at 2001-01-01 && errs 'no backup is that old'
 run 1 "$f" backup show "$repo" "${private[@]}" --at 00000009-20010101T000000Z-00 && errs 'there is no backup'
 
 case_of 'a manifest is away'

@@ -58,6 +58,8 @@ export TZ=CET-1
 restores mistake --at "$(date -d "$before" '+%a %b %e %T.%3N %Z %Y')"
 run 2 "$f" restore "$repo" --at "$(date -d "$before" '+%F %T')" && errs "$(date -d "$before" +%FT%T+01:00)"
 run 2 "$f" kv get a --at "$(date -d "$before" '+%F %T')" && errs 'without a zone'
+run 2 "$f" restore "$repo" --at "$(date -d "$before" +%F)" && errs 'without a zone'
+TZ=EST5 run 2 "$f" restore "$repo" --at "$(TZ=EST5 date -d "$before" '+%F %T')" && errs '-05:00'
 unset TZ
 
 case_of 'a rollback undoes stamps that were a year ahead'

@@ -36,7 +36,7 @@ end
 local function valid_from(text)
   local ms = posix.int64(text)
   if ms and ms ~= ANYTIME then return ms end
-  local stamp = cli.primitive('parse_stamp', { text = text, is_literal = true })
+  local stamp = cli.primitive('parse_stamp', { option = '--valid-from', text = text, is_literal = true })
   if stamp then return client.ms_of(client.uint64(stamp)) end
   cli.usage(
     '--valid-from is a time since 1970 like 2026-01-02T03:04:05Z, or milliseconds since 1970 (negative: before), and "%s" is neither', text)

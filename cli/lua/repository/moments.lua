@@ -220,7 +220,7 @@ function moments.find(repo, at)
   local last = catalog.last(repo.backups, function(backup) return backup.has_manifest and backup.time_ms <= ms end)
   local is_future = ms > native.describe_process().now_ms
   if at and is_future and not options.is_date(at) then
-    cli.warn('%s is in the future, so it means the latest moment. A time without a zone is UTC', at)
+    cli.warn('%s is in the future, so it means the latest moment', at)
   end
   while true do -- a file that turns out to be damaged changes the stretches
     local files = archive.outline(repo, base and u64(base.stamp), ms)

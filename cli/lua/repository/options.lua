@@ -24,14 +24,15 @@ end
 ---@return integer
 local function ms_of(name, text) return math.floor(amount(name, text, 'ns') / 1e6) end
 
---- A date stands for the end of that day.
+--- A date stands for the end of that day, and in --since for its beginning.
 ---@param text string?  --at, unless it is the name of a backup
 ---@param name string?  of the option, if it is another
 ---@return number ms
 function options.at(text, name)
   if not text or text == 'now' then return math.huge end
   if text:find '^%-' then return native.describe_process().now_ms - ms_of(name or 'at', text:sub(2)) end
-  local ms, problem = native.try('parse_time', options.is_date(text) and text .. 'T23:59:59.999Z' or text)
+  local time_of_day = name == 'since' and 'T00:00:00' or 'T23:59:59.999'
+  local ms, problem = native.try('parse_time', options.is_date(text) and text .. time_of_day or text)
   if problem then cli.usage('--%s: %s', name or 'at', problem) end
   if not ms then
     cli.usage('--%s must be a time like 2026-01-02T03:04:05Z, a date, %s; not "%s"', name or 'at',
