@@ -240,5 +240,10 @@ int flotilla_assertion_query(struct flotilla *f, uint32_t ns,
     pb_put_bytes(&at, PB_QUERY_ASSERTIONS_REQUEST_AFTER, client_bytes(q->after));
     op->ns = ns;
     op->finish = finish_search;
-    return client_op_run(f, op, &s.wait, error);
+    int rc = client_op_run(f, op, &s.wait, error);
+    if (rc != FLOTILLA_OK || ret->missing_count == 0)
+        return rc;
+    return client_error(error, FLOTILLA_UNAVAILABLE,
+                        "%zu of %u shards did not answer: try again, or accept partial results",
+                        ret->missing_count, (unsigned)ret->shards);
 }

@@ -326,7 +326,8 @@ static void check_query(struct draw *d)
                                                 .from = q->from,
                                                 .after = to_public(q->after) };
     set_response(&m->base);
-    CHECK_EQ(flotilla_assertion_query(db, q->namespace_id, &filter, &got, &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_assertion_query(db, q->namespace_id, &filter, &got, &e),
+             m->n_missing > 0 ? FLOTILLA_UNAVAILABLE : FLOTILLA_OK);
     CHECK_EQ(wire.method, NET_QUERY_ASSERTIONS);
     CHECK_BYTES(buf_bytes(&wire.request), encode(d, &q->base));
     CHECK(got.count == m->n_assertions && got.missing_count == m->n_missing &&

@@ -572,6 +572,19 @@ describe('the LuaJIT binding', function()
       assert.error_matches(function() app:expire('once', { keep = true }) end, 'no option "keep"')
     end)
 
+    it('takes no bare number for a time to live', function()
+      for _, write in ipairs {
+        function() app:put('bare', '1', 5000) end,
+        function() app:put('bare', '1', '5s') end,
+        function() app:cas_put('bare', 0, '1', 5000) end,
+        function() app:increment('bare', 1, 5000) end,
+        function() app:transaction(function(tx) tx:add('bare', 1, 5000) end) end,
+      } do assert.error_matches(write, 'such as { ttl_ms = 5000 }', nil, true) end
+      assert.error_matches(function() app:batch():put('bare', '1', 5000) end, 'cannot give a key an expiry')
+      assert.error_matches(function() app:batch():cas_put('bare', 0, '1', 5000) end, 'cannot give a key an expiry')
+      assert.is_nil(app:get 'bare')
+    end)
+
     it('writes nothing if the function gives up or a check fails', function()
       local kept
       local function try(body) return app:transaction(function(tx) kept = tx; tx:put('k', 'v'); return body(tx) end) end

@@ -52,6 +52,10 @@ function cli.progress(rows, bytes) primitive('progress', { rows = rows, bytes = 
 function cli.size(bytes) return primitive('size', { bytes = bytes }) end
 function cli.read_line() return primitive 'read_line' or cli.note '\n' or '' end
 function cli.is_interactive() return primitive 'is_interactive' end
+
+--- Returns the default of --limit: only a table on a terminal is cut, and a program gets all rows.
+---@return string
+function cli.default_limit() return cli.format == 'table' and not cli.is_read_by_position and '100' or '0' end
 --- Returns the result of f(...); nil if it fails, and then no error is printed.
 ---@param f function
 ---@return any

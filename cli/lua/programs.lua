@@ -256,7 +256,7 @@ If a shard does not answer in time, it says so and exits with 4.
   options = {
     { name = 'predicate', argument = 'TEXT', doc = 'only this predicate; without SUBJECT, all shards are searched' },
     { name = 'oldest-first', doc = 'list oldest first' },
-    { name = 'limit', argument = 'N', doc = 'the most assertions to return; 0: all (default: 100)' },
+    { name = 'limit', argument = 'N', doc = 'the most assertions to return; 0: all (default: 100 in a table on a terminal, else all)' },
     { name = 'at', argument = 'TIME|STAMP', doc = 'omit assertions after this time (with --oldest-first: before it)' },
     IDS,
   },
@@ -283,9 +283,10 @@ add('assertions.read', 'chain', {
   detail = [[
 Each assertion comes before those that it supersedes. The chain begins with the assertion ID, or with the
 newest one of SUBJECT and PREDICATE that none of the others supersedes. Exits with 1, says "incomplete"
-and lists the ids, if some that are superseded are not known here.
+and lists the ids, if some that are superseded are not known here. If SUBJECT and PREDICATE have
+assertions of several authors, --author must say whose count.
 ]],
-  options = { IDS },
+  options = { IDS, { name = 'author', argument = 'KEY,...', doc = 'begin with an assertion of these public keys; any: of whoever' } },
   examples = {
     'flotilla assert chain sensor:7 temperature',
     'flotilla assert chain 01c2dbefc5c4462b896b99af8dfa88c3fd248f93ba7bd5d984a1bb322abf7290de',

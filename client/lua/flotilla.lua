@@ -426,12 +426,13 @@ function handle_index:append_assertions(records)
 end
 
 local QUERY = {
-  ids = true, subject = true, predicate = true, oldest_first = true, limit = true, from = true, after = true,
+  ids = true, subject = true, predicate = true, oldest_first = true, limit = true, from = true, after = true, partial = true,
 }
 
 --- Finds assertions by `ids` (a list), or by `subject`, `predicate` or both. Returns a page: a list
 --- of { record, stamp, shard } with the fields `more`, `next` (pass it as `after` to get the next
---- page), `shards`, their number, and `missing`, a list of shards that did not answer.
+--- page), `shards`, their number, and `missing`. Shards that do not answer are an error; with `partial = true`
+--- they are listed in `missing` instead.
 function handle_index:find_assertions(query)
   local e, q, page = self.shared.error, ffi.new 'flotilla_assertion_filter_t', ffi.new 'flotilla_assertion_page_t'
   query = options_of('find_assertions', query, QUERY, --[[ error level ]] 3)
@@ -447,7 +448,7 @@ function handle_index:find_assertions(query)
   q.from, q.after = u64('from', query.from or 0), bytes('after', query.after or '')
   local rc = lib.flotilla_assertion_query(c_handle(self), self.ns, q, page, e)
   keep_until_here(ids, query)
-  if rc ~= OK then
+  if rc ~= OK and not (query.partial and page.missing_count > 0) then
     lib.flotilla_assertion_page_free(page)
     return nil, error_from(e)
   end
@@ -465,8 +466,7 @@ end
 
 --- `expiry` (may be nil; for the mode txn): { ttl_ms = ... } or { lease = ... }, and keep = true.
 function handle_index:put(key, value, expiry)
-  -- A number is ignored: put(key, s:gsub(...)) passes one.
-  if type(expiry) == 'table' then return require('flotilla.txn').put(self, key, value, expiry) end
+  if expiry then return require('flotilla.txn').put(self, key, value, expiry) end
   local e = self.shared.error
   if lib.flotilla_raw_put(c_handle(self), self.ns, bytes('key', key), bytes('value', value), e) ~= OK then
     return nil, error_from(e)
@@ -501,7 +501,7 @@ end
 --- version. `expiry`: as for put().
 function handle_index:cas_put(key, expected, value, expiry)
   local e, version, current = self.shared.error, u64_box(), value_t()
-  local put = type(expiry) == 'table' and require('flotilla.txn').cas_put_with(expiry) or lib.flotilla_cas_put
+  local put = expiry and require('flotilla.txn').cas_put_with(expiry) or lib.flotilla_cas_put
   local rc = put(c_handle(self), self.ns, bytes('key', key), u64('expected', expected), bytes('value', value), version, current, e)
   keep_until_here(key, value)
   if rc ~= OK then return cas_failure(e, current) end
@@ -689,8 +689,13 @@ local function write_result(rc, key, value)
   return nil, new_error(rc, rc == TOO_LARGE and 'the batch is full: commit it first' or 'the write was not added')
 end
 
+---@param expiry any
+local function refuse_expiry(expiry)
+  if expiry then error('a batch cannot give a key an expiry: use tx:put in db:transaction', 3) end
+end
+
 function batch_index:put(key, value, expiry)
-  if type(expiry) == 'table' then error('a batch cannot give a key an expiry: use tx:put in db:transaction', 2) end
+  refuse_expiry(expiry)
   local rc = lib.flotilla_batch_put(self.wire, self.db.ns, bytes('key', key), bytes('value', value))
   return write_result(rc, key, value)
 end
@@ -699,7 +704,8 @@ function batch_index:delete(key)
   return write_result(lib.flotilla_batch_delete(self.wire, self.db.ns, bytes('key', key)), key)
 end
 
-function batch_index:cas_put(key, expected, value)
+function batch_index:cas_put(key, expected, value, expiry)
+  refuse_expiry(expiry)
   local rc = lib.flotilla_batch_cas_put(
     self.wire, self.db.ns, bytes('key', key), u64('expected', expected), bytes('value', value))
   return write_result(rc, key, value)

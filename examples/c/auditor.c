@@ -28,7 +28,7 @@ int main(int argc, char **argv)
         rc = flotilla_namespace_find(db, "assertions", &ns, &error);
     while (rc == FLOTILLA_OK) {
         rc = flotilla_assertion_query(db, ns, &query, &page, &error);
-        for (size_t i = 0; i < page.count; i++) {
+        for (size_t i = 0; rc == FLOTILLA_OK && i < page.count; i++) {
             struct flotilla_statement s;
             bool genuine =
                 flotilla_assertion_read(page.items[i].record, &s, &error) == FLOTILLA_OK &&
@@ -40,7 +40,6 @@ int main(int argc, char **argv)
                        s.author[3], (int)s.predicate.len, (const char *)s.predicate.data,
                        (int)s.object.len, (const char *)s.object.data);
         }
-        bad += (unsigned)page.missing_count;
         flotilla_assertion_page_free(&previous_page);
         /* query.after points into this page, so the page is freed after the next query */
         previous_page = page;

@@ -16,7 +16,6 @@ print(('shard %d, stamp %s%s'):format(result.shard, tostring(result.stamp):match
 local after
 repeat
   local page = assert(facts:find_assertions { subject = 'sensor:7', after = after })
-  assert(#page.missing == 0, 'some shards did not answer')
   for _, found in ipairs(page) do
     local statement = assert(assertion.read(found.record))
     assert(statement.subject == 'sensor:7', 'the node returned a different subject')

@@ -217,7 +217,7 @@ function Tx:delete(key) keep(self, { kind = DELETE, key = text(key) }) end
 ---@param given ConsoleExpiry?  nil: the key keeps its own
 function Tx:add(key, delta, given)
   local write = { kind = ADD, key = text(key), delta = sum('0', text(delta)) }
-  keep(self, with_expiry(write, type(given) == 'table' and given or nil))
+  keep(self, with_expiry(write, given))
 end
 
 ---@param key string

@@ -62,7 +62,7 @@ local function find(subject)
   local found, after = {}, nil
   repeat
     local page = facts:find_assertions { subject = subject, after = after, limit = 1000 }
-    if not page or #page.missing > 0 then return nil end
+    if not page then return nil end
     for _, one in ipairs(page) do found[#found + 1] = one end
     after = page.next
   until not page.more

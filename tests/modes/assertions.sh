@@ -234,7 +234,12 @@ run 0 "$f" assert new --key "$tmp/you.key" flat:1 owner eve --supersedes "$secon
 you=$("$f" assert query flat:1 -o raw | cut -f5 | cut -c1-8)
 statement new flat:1 bob --supersedes "$first" >/dev/null
 statement new flat:1 ann >/dev/null
-run 0 "$f" assert chain flat:1 owner
+run 1 "$f" assert chain flat:1 owner
+errs 'several authors'
+run 0 "$f" assert chain flat:1 owner --author "$("$f" assert get "$first" -o raw | cut -f5)" -o raw
+[ "$(cut -f4 <<<"$out" | paste -sd' ')" = 'bob ann' ] || failed "another author's replacement counts: $out"
+run 2 "$f" assert chain flat:1 owner --author "$you"
+run 0 "$f" assert chain flat:1 owner --author any
 [ "$(awk 'NR > 1 { print $3, $5, $6, $7, $8 }' "$tmp/out" | xargs)" = "eve $you bob $me yes, by $you ann $me yes" ] || failed "another chain: $out"
 run 0 "$f" assert query flat:1 --limit 1
 [[ $out = *ann*yes ]] || failed "its replacement is beyond the limit, and it is not marked: $out"

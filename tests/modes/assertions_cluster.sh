@@ -114,6 +114,10 @@ says alone:
 case_of 'health probes are answered while many HTTP requests wait for the store'
 http=$(sed -n 's/^ready.* http on 127\.0\.0\.1:\([0-9]*\).*/\1/p' "$tmp/$serving.ready")
 [ -n "$http" ] || die 'the node does not say where it serves HTTP' # else curl could contact another server
+run 0 curl --noproxy '*' -s -w '%{http_code}' "http://127.0.0.1:$http/assertions?namespace=alone&predicate=is"
+says 'add partial=true' && says 503
+run 0 curl --noproxy '*' -sf "http://127.0.0.1:$http/assertions?namespace=alone&predicate=is&partial=true"
+says alone:
 waiting=()
 for _ in {1..170}; do
     exec {client}<>"/dev/tcp/127.0.0.1/$http" || break

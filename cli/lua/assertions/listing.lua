@@ -28,6 +28,7 @@ end
 ---@param query table
 ---@return table page
 function listing:fetch(db, query)
+  query.partial = true
   local page = client.check(db:find_assertions(query))
   self.shards, self.missing = page.shards, math.max(self.missing, #page.missing)
   return page

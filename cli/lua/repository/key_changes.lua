@@ -10,7 +10,6 @@ local settings = require 'repository.settings'
 local stamps = require 'repository.stamps'
 
 local EVENTS = { put = true, delete = true, expire = true, drop = true }
-local DAY_MS = 86400000
 
 ---@class repository.Search
 ---@field repo repository.Contents
@@ -125,11 +124,11 @@ end
 local function parse(given)
   if given.with and given.prefix then cli.usage 'give a key or --prefix, not both' end
   if given.event and not EVENTS[given.event] then cli.usage('--event must be put, delete, expire or drop, not "%s"', given.event) end
-  local limit = stamps.number_of(cli.number('--limit', given.limit or '100'))
+  local limit = stamps.number_of(cli.number('--limit', given.limit or cli.default_limit()))
   return {
     namespace = given.namespace or 'default', event = given.event, left = limit > 0 and limit or math.huge, has_namespace = false,
     key = given.with and cli.decode('the key', given.with), prefix = given.prefix and cli.decode('--prefix', given.prefix) or '',
-    since_ms = options.at(given.since or '-1d', 'since') - (options.is_date(given.since) and DAY_MS - 1 or 0),
+    since_ms = options.at(given.since or '-1d', 'since'),
     until_ms = options.at(given['until'], 'until'), repo = contents.open_to_read(given), locked_ms = {},
   }
 end

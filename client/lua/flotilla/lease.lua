@@ -117,7 +117,11 @@ function M.of_another(key, token) return setmetatable({ key = key, token = token
 ---@param expiry flotilla.Expiry?
 ---@return ffi.cdata*?
 function M.c_expiry(method, expiry)
-  local o = core.options_of(method, expiry, { ttl_ms = true, lease = true, keep = method ~= 'expire' or nil }, 4)
+  if expiry and type(expiry) ~= 'table' then
+    error(('%s takes a table as the expiry, such as { ttl_ms = 5000 }, not a %s. If that is the second result of a call such as '
+      .. 'gsub, put the call in parentheses'):format(method, type(expiry)), 3)
+  end
+  local o = core.options_of(method, expiry or nil, { ttl_ms = true, lease = true, keep = method ~= 'expire' or nil }, 4)
   -- math.huge, as from db:ttl(), is no expiry. But an addition without one would keep that of its key.
   if o.ttl_ms == math.huge and o.lease == nil and (o.keep or method ~= 'add' and method ~= 'increment') then return nil end
   if o.lease == nil then return o.ttl_ms and ffi.new('flotilla_expiry_t', core.u64('ttl_ms', o.ttl_ms, 4)) end

@@ -52,11 +52,6 @@ end
 ---@return boolean
 local function keeps(expiry) return expiry and expiry.keep and true or false end
 
---- A number is no expiry, and is ignored: add(key, math.modf(x)) passes one.
----@param expiry any
----@return flotilla.Expiry?
-local function if_table(expiry) return type(expiry) == 'table' and expiry or nil end
-
 ---@param box ffi.cdata* a uint64_t[1] that libflotilla has set
 ---@return number?
 local function ttl_from(box) return box[0] == TTL_NEVER and math.huge or box[0] ~= 0 and tonumber(box[0]) or nil end
@@ -161,7 +156,6 @@ function Transaction:delete(key) raise_unless_ok(self, lib.flotilla_txn_delete(c
 ---@param delta integer|ffi.cdata*
 ---@param expiry flotilla.Expiry? nil: the key keeps its own
 function Transaction:add(key, delta, expiry)
-  expiry = if_table(expiry)
   local rc = lib.flotilla_txn_add_expiring(
     c_txn(self), bytes('key', key), checked_delta(delta), leases.c_expiry('add', expiry), keeps(expiry), self.shared.error)
   raise_unless_ok(self, rc, key, expiry)
@@ -281,7 +275,6 @@ function M.leader(db, key) return M.transaction(db, function(tx) return tx:get(k
 ---@return (number|ffi.cdata*)? sum an int64_t only if a number could not hold it
 ---@return flotilla.Error? err
 function M.increment(db, key, delta, expiry)
-  expiry = if_table(expiry)
   local e, sum = db.shared.error, ffi.new 'int64_t[1]'
   local rc = lib.flotilla_increment_expiring(
     core.c_handle(db), db.ns, bytes('key', key), checked_delta(delta or 1), leases.c_expiry('increment', expiry), keeps(expiry), sum, e)

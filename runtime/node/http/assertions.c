@@ -125,7 +125,7 @@ static bool append_text(const struct value *arguments, const char *name, uint32_
 static bool has_known_arguments(const struct http_request *r)
 {
     static const char *const names[] = { "namespace", "subject", "predicate", "order",
-                                         "limit",     "at",      "after" };
+                                         "limit",     "at",      "after",     "partial" };
     /* a POST, and a GET of one id, allow only names[0], "namespace" */
     size_t allowed_count = r->post || r->path[0] != 0 ? 1 : sizeof names / sizeof *names;
     for (size_t i = 0; i < r->arguments->count; i++) {
@@ -140,6 +140,11 @@ static bool has_known_arguments(const struct http_request *r)
     return true;
 }
 
+static bool allows_partial(const struct http_request *r)
+{
+    return bytes_equal(value_get_bytes(r->arguments, "partial", BYTES("")), BYTES("true"));
+}
+
 /* Makes a QueryAssertionsRequest. Returns 0, or the HTTP status of the error in
  * `out`. */
 static unsigned make_query(const struct http_request *r, struct buf *out)
@@ -149,6 +154,7 @@ static unsigned make_query(const struct http_request *r, struct buf *out)
     struct buf after = { 0 };
     uint64_t limit = 0, at = 0;
     bool good = has_known_arguments(r) &&
+                (allows_partial(r) || value_get(r->arguments, "partial") == NULL) &&
                 hex_decode(value_get_bytes(r->arguments, "after", none), &after) == ERR_OK &&
                 read_number(r->arguments, "limit", &limit) &&
                 read_number(r->arguments, "at", &at) &&
@@ -168,7 +174,7 @@ static unsigned make_query(const struct http_request *r, struct buf *out)
     return http_assertions_error(
         ERR_INVALID_ARGUMENT, "INVALID_ARGUMENT",
         "arguments are namespace, subject and predicate (not empty), order (newest, oldest), limit "
-        "and at (numbers), and after (the `next` value of the previous page), each once",
+        "and at (numbers), after (the `next` value of the previous page) and partial=true, each once",
         out);
 }
 
@@ -300,6 +306,11 @@ static unsigned answer_query(const struct http_request *r, const PbQueryAssertio
                                         "some shards did not answer: the assertion may exist", out)
                 : http_assertions_error(ERR_NOT_FOUND, "NOT_FOUND", "there is no such assertion",
                                         out);
+    } else if (missing->count > 0 && !allows_partial(r)) {
+        code = http_assertions_error(
+            ERR_UNAVAILABLE, "UNAVAILABLE",
+            "some shards did not answer: try again, or add partial=true for the others' results",
+            out);
     } else {
         value_put_bool(value_set(page, "more"), more);
         if (more)

@@ -62,7 +62,8 @@ static void check_pages(struct tour *t, const struct statement *all,
     do {
         struct flotilla_assertion_page previous = page;
         filter.after = previous.next;
-        TOUR_OK(t, flotilla_assertion_query(t->db, t->ns, &filter, &page, &t->error));
+        int rc = flotilla_assertion_query(t->db, t->ns, &filter, &page, &t->error);
+        TOUR_GETS(t, rc, page.missing_count > 0 ? FLOTILLA_UNAVAILABLE : FLOTILLA_OK);
         flotilla_assertion_page_free(&previous);
         t->has_ended |= page.missing_count > 0;
         TOUR_EXPECT(t, filter.limit == 0 || page.count <= filter.limit);
