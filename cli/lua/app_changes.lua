@@ -95,8 +95,11 @@ function changes.push(given, words)
   local old = cli.call('app.revision', { namespace = app.namespace, may_be_new = true })
   if old.is_new then cli.primitive('check_app', { files = files }) end -- a refused push must leave no namespace
   local new = { files = files, params = {} }
-  local function announce() history.announce(old, new, true) end
-  if not revisions.compare(old, new)[1] then -- a push that has failed may be repeated
+  local function announce()
+    history.announce(old, new, not old.is_lenient)
+    if old.is_lenient then cli.note 'enabled  errors for likely mistakes, which were warnings: flotilla app test shows them\n' end
+  end
+  if not revisions.compare(old, new)[1] and not old.is_lenient then -- a push that has failed may be repeated
     announce()
     check_spread(app, old.revision, history.wait_for_nodes(app, old.revision))
     return app_tables.check_again(app.namespace, files, old.revision - 1)
@@ -116,6 +119,9 @@ function changes.push(given, words)
   check_spread(app, history.commit(app, 'app.push', arguments, function(answer)
     see_to_history(app.namespace, answer.needs_history, old.is_new)
     if not asks then announce() end
+    if answer.kept_settings then
+      cli.note(('kept     %s, as the namespace has stored; specs know only app.settings.lua\n'):format(answer.kept_settings))
+    end
   end))
   app_tables.check_again(app.namespace, files, old.revision)
 end

@@ -18,7 +18,7 @@ local OPTIONS = { prefix = 'string', from = 'string', to = 'string', each = 'any
 ---@field done? string   the procedure that gets (tx, args...) after the last key
 ---@field args? any[]
 ---@field step? integer  the most keys in one call
----@field replace? boolean  false: an unfinished job with this name goes on. nil: it is replaced with a warning
+---@field replace? boolean  false: an unfinished job with this name goes on. nil: it is an error
 
 ---@class flotilla.Period
 ---@field [1] number|string  as a delay
@@ -63,7 +63,7 @@ local function check_options(options)
   check_args(options.args or {})
 end
 
--- A job that is started more often than it can finish would never reach its last keys.
+-- A job that is replaced never reaches its last keys.
 ---@param tx flotilla.Tx
 ---@param name string
 ---@param options flotilla.JobOptions
@@ -71,8 +71,8 @@ end
 local function start(tx, name, options)
   if not options.replace and record.is_unfinished(tx, name) then
     if options.replace == false then return false end
-    native.warn(('the unfinished job %s is replaced, and may never reach its last keys: write replace = false to let it go on, '
-      .. 'or replace = true'):format(keys.text(name:sub(1, 200))), --[[ is_logged ]] true)
+    error(('the job %s has not finished: wait for it, or write replace = false to skip this start, or replace = true to abandon '
+      .. 'that job'):format(keys.text(name:sub(1, 200))), 0)
   end
   record.start(tx, name, options)
   return true

@@ -88,12 +88,16 @@ function native.is_snapshot() end
 ---@return string copy      empty if the call can go by `known`
 function native.copy_of_states(known) end
 
---- Tells specs and traces of a likely mistake in the app's running line.
+--- Tells traces of a likely mistake in the app's running line.
 ---@param text string
----@param is_logged boolean?  work is lost, so the node's log gets it too, ever less often
-function native.warn(text, is_logged) end
+function native.warn(text) end
 
-native.explicit_ranges = nil ---@type boolean  the app's setting
+--- Returns the results of a procedure. Ends the call of a strict app if they are a refusal without a reason.
+---@param ... any
+---@return any ...
+function native.check_refusal(...) end
+
+native.explicit_ranges = nil ---@type boolean  the app's setting; without one, whether the app is strict
 
 ---@alias flotilla.Digest fun(text: string): string
 

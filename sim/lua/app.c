@@ -7,7 +7,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "config/config.h"
-#include "script/app.h"
+#include "script/app_settings.h"
 #include "sim_cluster/values.h"
 
 #define META "flotilla.simcore.app"
@@ -21,7 +21,8 @@ struct lua_app {
     uint32_t version; /* of the cluster */
     struct buf result, log, warnings;
     bool is_redis;
-    struct value trace; /* of the last call */
+    struct value trace;  /* of the last call */
+    struct value *files; /* of the revision in force, as a cluster stores them */
 };
 
 static struct lua_app *check_app(lua_State *L)
@@ -184,7 +185,16 @@ static int l_load(lua_State *L)
     struct script_app *app = NULL;
     struct err e;
     luaL_argcheck(L, list != NULL, 2, "expected a list of { name, text }");
-    err_t rc = lua_objlen(L, 2) > 0 ? script_app_files_new(list, &files, &e) : ERR_OK;
+    struct script_app_change change = { .before = self->files,
+                                        .is_push = true,
+                                        .is_first = self->files == NULL,
+                                        .cluster_version = self->version };
+    bool has_files = lua_objlen(L, 2) > 0;
+    err_t rc = has_files
+                   ? script_app_settings_store(list, &change, &self->limits, /* kept */ NULL, &e)
+                   : ERR_OK;
+    if (rc == ERR_OK && has_files)
+        rc = script_app_files_new(list, &files, &e);
     if (rc == ERR_OK)
         rc = script_app_open(files, &self->limits, &app, &e);
     if (rc == ERR_OK && files != NULL && script_app_files_version(files, &e) > self->version) {
@@ -192,7 +202,9 @@ static int l_load(lua_State *L)
         rc = e.code;
     }
     script_app_files_release(files);
-    value_free(list);
+    bool replaces_files = rc == ERR_OK && has_files;
+    value_free(replaces_files ? self->files : list);
+    self->files = replaces_files ? list : self->files;
     if (rc != ERR_OK)
         return values_push_error(L, rc, e.msg);
     script_app_close(self->app);
@@ -207,6 +219,7 @@ static int l_close(lua_State *L)
     struct lua_app *self = luaL_checkudata(L, 1, META);
     script_app_close(self->app);
     value_put_nil(&self->trace);
+    value_free(self->files);
     txn_draft_free(self->draft);
     buf_free(&self->result);
     buf_free(&self->log);

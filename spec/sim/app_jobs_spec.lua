@@ -176,7 +176,8 @@ describe('a job', function()
     start(app)
     app:run(1)
     assert.equal(3, counted(app))
-    app = app_with(100, COUNT .. " if value == '3' then jobs.start(tx, 'j', { from = key .. 0, to = 'l', each = 'each' }) end")
+    app = app_with(100, COUNT .. [[
+      if value == '3' then jobs.start(tx, 'j', { from = key .. 0, to = 'l', each = 'each', replace = true }) end]])
     start(app)
     app:run(1)
     assert.equal(100, counted(app))
@@ -184,14 +185,14 @@ describe('a job', function()
 
   it('begins again if `each` starts it with the same options, also in its first step', function()
     local app = app_with(5, COUNT .. [[
-      if value == '3' and tx:add('a', 1) == 1 then jobs.start(tx, 'j', { prefix = 'k/', each = 'each' }) end]])
+      if value == '3' and tx:add('a', 1) == 1 then jobs.start(tx, 'j', { prefix = 'k/', each = 'each', replace = true }) end]])
     start(app)
     app:run(1)
     assert.same({ '2', '1' }, { app:get 'n/k/0001', app:get 'n/k/0004' })
   end)
 
   it('is replaced by `each` also in a step that is called by hand', function()
-    local app = app_with(5, "jobs.start(tx, 'j', { prefix = 'none/', each = 'note/end' })")
+    local app = app_with(5, "jobs.start(tx, 'j', { prefix = 'none/', each = 'note/end', replace = true })")
     start(app)
     app:call('.job', 'j')
     assert.equal('note/end', app:call('get', 'j').each)
@@ -384,22 +385,15 @@ describe('the start of a job whose name is in use', function()
     assert.same({}, app.warnings)
   end)
 
-  it('warns when it replaces an unfinished one, unless it has replace = true', function()
-    for replace, count in pairs { [true] = 0, [false] = 1 } do
-      local app = blocked_app()
-      assert.is_true(app:call('again', replace or nil))
-      app:run(1)
-      assert.same({ '2', count }, { app:get 'n/k/0001', #app.warnings })
-    end
-  end)
-
-  it('warns also in a periodic timer', function()
-    local app = app_with(1, COUNT)
-    local once = "jobs.start(tx, 'j', { prefix = 'k/', each = 'each' })"
-    app:push { ['procedures/twice.lua'] = procedure('tx', once .. ' return ' .. once) }
-    app:call('every', 't', '1s', 'twice')
-    app:run(1.5)
-    assert.matches('the unfinished job .?j.? is replaced.*replace = false', app.warnings[1])
+  it('replaces an unfinished one only with replace = true', function()
+    local app = blocked_app()
+    assert.error_matches(function() app:call 'again' end, 'the job .?j.? has not finished.*replace = true')
+    app:run(60)
+    assert.same({ 5, '1' }, { counted(app), app:get 'n/k/0001' })
+    app = blocked_app()
+    assert.is_true(app:call('again', true))
+    app:run(1)
+    assert.equal('2', app:get 'n/k/0001')
   end)
 
   it('knows its own step for unfinished', function()

@@ -1,7 +1,8 @@
--- Mistakes in procedures that raise no error: the settings that correct them, and the warnings.
+-- Mistakes in procedures that Lua lets pass: the settings that correct them, and the errors.
 local sim = require 'flotilla.sim'
 
 local SETTINGS = 'return { exact_numbers = true, lists_keep_nulls = true }'
+local OFF = 'return { exact_numbers = false, lists_keep_nulls = false }'
 local ID = 4000123412341231
 
 local function files_of(body, settings)
@@ -10,12 +11,8 @@ end
 
 local function app_of(body, settings) return sim.app(files_of(body, settings)) end
 
-local function warnings_of(body, ...)
-  local app = app_of(body)
-  app:call('p', ...)
-  app:call('p', ...)
-  return table.concat(app.warnings, '\n'), app
-end
+-- This cluster version stores no settings, so the app is like one that an earlier release has saved.
+local function old_app(body, mode) return sim.app(files_of(body), { cluster_version = 4, mode = mode }) end
 
 -- assert.error_matches() would drop the file and line.
 local function fails(action, pattern) assert.matches(pattern, tostring(select(2, pcall(action)))) end
@@ -73,6 +70,13 @@ describe('exact_numbers', function()
     assert.equal('a4000123412341231', sim.app(files):call 'p')
   end)
 
+  it('costs a call no more instructions', function()
+    local function used(settings)
+      return app_of("for i = 1, 10000 do local key = 'account/' .. i end", settings):trace('p').budget.instructions.used
+    end
+    assert.near(used(OFF), used(SETTINGS), 2000)
+  end)
+
   it('leaves the names of variables to the app', function()
     assert.equal('a1', app_of("local function __join() return 'mine' end return 'a' .. 1", SETTINGS):call 'p')
   end)
@@ -122,19 +126,61 @@ describe('exact_numbers', function()
         local s, t, o = 'text', { n = 3 }, setmetatable({}, { __concat = function(a, b) return type(a) .. type(b) end })
         return function(_, x) return ]] .. expression(1 + i % 3) .. ' end'
     end
+    local unset = sim.app(files, { cluster_version = 4 })
+    files['app.settings.lua'] = OFF
     local plain = sim.app(files)
     files['app.settings.lua'] = SETTINGS
     local exact = sim.app(files)
-    for i = 1, 300 do assert.equal(plain:call(tostring(i), 7), (exact:call(tostring(i), 7)), files['procedures/' .. i .. '.lua']) end
+    for i = 1, 300 do
+      for _, app in ipairs { exact, unset } do
+        assert.equal(plain:call(tostring(i), 7), (app:call(tostring(i), 7)), files['procedures/' .. i .. '.lua'])
+      end
+    end
   end)
 
-  it('is off by default, with a warning', function()
-    local warnings, app = warnings_of("tx:put('account/' .. x, 'ada')", ID)
-    assert.matches('^warning: procedures/p.lua:2: [^\n]*exact_numbers = true in app.settings.lua$', warnings)
-    assert.same({ ['account/4.0001234123412e+15'] = 'ada' }, app:keys())
-    assert.matches('exact_numbers', (warnings_of("tx:put('sum', tostring(x))", ID)))
-    assert.matches('exact_numbers', (warnings_of("tx:add('visits/' .. x, 1)", ID)))
-    assert.equal('', (warnings_of("tx:put('account/' .. x, 'a+1')", 99999999999999)))
+  it('is on without a file, and rounds if it is false', function()
+    for settings, key in pairs { [false] = 'account/4000123412341231', [OFF] = 'account/4.0001234123412e+15' } do
+      local app = app_of("tx:put('account/' .. x, 'ada')", settings or nil)
+      app:call('p', ID)
+      assert.same({ [key] = 'ada' }, app:keys())
+    end
+  end)
+end)
+
+describe('an app without a value for exact_numbers', function()
+  for _, body in ipairs {
+    "tx:put('account/' .. x, 'ada')", "tx:put('sum', tostring(x))", "tx:add('visits/' .. -x .. 7, 1)", "tx:delete(('a/%s'):format(x))",
+    "tx:put('k', json.encode { id = table.concat { 1, x }, text = ('long'):rep(100) })", "pcall(tx.put, tx, 'a' .. x, '')",
+    "tx:schedule('k', 1, 'p', 'a' .. x)", "tx:cancel('a' .. x)", "tx:touch('a' .. x, 5)", "tx:expire('a' .. x)",
+    "tx:put('at/' .. 1767225600.123456, '')",
+  } do
+    it('fails in ' .. body, function()
+      local app = old_app("tx:put('before', '') " .. body)
+      fails(function() app:call('p', ID) end, 'CALL_FAILED: procedures/p.lua:2: .*exact_numbers = true in app.settings.lua')
+      assert.same({}, app:keys())
+    end)
+  end
+
+  it('fails in a command of Redis', function()
+    local app = old_app("redis.call('SET', 'a' .. tonumber(x), 'v')", 'redis')
+    fails(function() app:call('p', ID) end, 'exact_numbers = true')
+    fails(function() app:call('.redis', nil, { 'FCALL', 'p', '0', '4000123412341231' }) end, 'exact_numbers = true')
+    assert.same({}, app:keys())
+  end)
+
+  it('keeps its keys, and stores any text of a caller', function()
+    local app = old_app "log(2 ^ 60, 1 / 3) tx:put('a/' .. x, 'b' .. x .. ' ' .. 2 / 3)"
+    for _, x in ipairs { 1e15, '2e+15', '4.0001234123412e+15', 99999999999999, 0.1 + 0.2, 2.5 } do
+      app:call('p', x)
+      assert.equal('b' .. x .. ' 0.66666666666667', app:get('a/' .. x))
+    end
+  end)
+
+  it('reads a rounded key, and forgets it with the call', function()
+    local app = old_app "if type(x) == 'string' then return tx:put(x, 'new') end return tx:get('a/' .. x)"
+    app:put('a/4.0001234123412e+15', 'old')
+    assert.equal('old', app:call('p', ID))
+    assert.is_true(app:call('p', 'a/4.0001234123412e+15'))
   end)
 end)
 
@@ -163,11 +209,18 @@ describe('lists_keep_nulls', function()
     end
   end)
 
-  it('is off by default, with a warning', function()
-    assert.equal('{"1":20,"24":21}', app_of(STORE:format ''):call('p', SPARSE))
-    assert.matches('p.lua:2: .*lists_keep_nulls = true', (warnings_of(STORE:format '', SPARSE)))
-    assert.matches('lists_keep_nulls', (warnings_of(STORE:format '', '[1,null]')))
-    assert.equal('', (warnings_of(STORE:format '', '[1,null,3]')))
+  it('is on without a file, and drops nulls if it is false', function()
+    assert.equal(SPARSE, app_of(STORE:format ''):call('p', SPARSE))
+    assert.equal('{"1":20,"24":21}', app_of(STORE:format '', OFF):call('p', SPARSE))
+  end)
+
+  it('without a value, fails only a call that would lose nulls', function()
+    for _, list in ipairs { SPARSE, '[1,null]' } do
+      fails(function() old_app(STORE:format ''):call('p', list) end, 'CALL_FAILED: .*lists_keep_nulls = true in app.settings.lua')
+      assert.equal(list:match '%d+', old_app(STORE:format 'list = list[1]'):call('p', list))
+    end
+    assert.equal('[1,null,3]', old_app(STORE:format ''):call('p', '[1,null,3]'))
+    assert.equal('[1,2]', old_app(STORE:format 'list[2] = 2'):call('p', '[1,null]'))
   end)
 end)
 
@@ -183,22 +236,39 @@ describe('app.settings.lua', function()
   end)
 end)
 
-describe('a spec warns', function()
-  it('of a refusal without a reason, whose writes count', function()
-    local warnings, app = warnings_of "tx:put('k', 'v') return nil, x"
-    assert.matches('^warning: procedures/p.lua:1: the reason[^\n]*$', warnings)
-    assert.equal('v', app:get 'k')
-    assert.equal('', (warnings_of "tx:put('k', 'v') return nil"))
+describe('a likely mistake', function()
+  for body, message in pairs {
+    ["tx:put('k', 'v') return nil, x"] = 'p.lua:1: .*the reason in `return nil, reason` is nil',
+    ["tx:put('k', 'v') local rows = tx:scan { prefix = x, limit = 5 }"] = 'p.lua:2: prefix, from and to are all nil',
+    ["tx:put('k', 'v', { expires_ms = math.floor(tx.now / 1000) + 60 })"] = 'p.lua:2: expires_ms is before 1974',
+  } do
+    it('fails, but only warns in an old app: ' .. body, function()
+      local new, old = app_of(body), old_app(body)
+      fails(function() new:call 'p' end, 'CALL_FAILED: procedures/' .. message)
+      assert.same({}, new:keys())
+      old:call 'p'
+      old:call 'p'
+      assert.matches('^warning: procedures/' .. message .. '[^\n]*$', table.concat(old.warnings, '\n'))
+    end)
+  end
+
+  it('is not seen in what is meant', function()
+    assert.is_nil(app_of "tx:put('k', 'v') return nil":call 'p')
+    assert.equal(0, app_of "return #tx:scan { prefix = '' } + #tx:scan()":call 'p')
+    assert.is_true(app_of "tx:put('k', 'v', { expires_ms = tx.now - 1 })":call 'p')
   end)
 
-  it('of a scan whose prefix is nil', function()
-    assert.matches('p.lua:2: prefix, from and to are all nil', (warnings_of 'return #tx:scan { prefix = x, limit = 5 }'))
-    assert.equal('', (warnings_of "return #tx:scan { prefix = '' } + #tx:scan()"))
-  end)
-
-  it('of an expiry in seconds', function()
-    assert.matches('p.lua:2: expires_ms', (warnings_of "tx:put('k', 'v', { expires_ms = math.floor(tx.now / 1000) + 60 })"))
-    assert.equal('', (warnings_of "tx:put('k', 'v', { expires_ms = tx.now - 1 })"))
+  it('fails a refusal without a reason also in FCALL and in a job', function()
+    local redis = sim.app(files_of "redis.call('SET', 'k', 'v') return nil, x", { mode = 'redis' })
+    fails(function() redis:call('.redis', nil, { 'FCALL', 'p', '0' }) end, 'the reason in')
+    assert.same({}, redis:keys())
+    local app = app_of [[
+      if x then tx:put(x, 'new') return nil, nil end
+      require('flotilla.jobs').start(tx, 'j', { prefix = 'k', each = 'p' })]]
+    app:put('k', 'old')
+    app:call 'p'
+    fails(function() app:run(5) end, 'the reason in')
+    assert.equal('old', app:get 'k')
   end)
 end)
 

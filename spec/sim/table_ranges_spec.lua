@@ -65,19 +65,19 @@ describe('a range without a value', function()
     'issues.by_state:range(tx, { x })', "issues.by_state:count(tx, { x, from = 'closed' })",
   }
 
-  it('is an error with explicit_ranges', function()
-    local run = open(EXPLICIT)
+  it('is an error', function()
+    local run = open()
     for _, call in ipairs(FORGOTTEN) do fails('p.lua:3: ' .. call:match '^[^(]*' .. ' has no value for tenant', run, 'db.' .. call) end
   end)
 
-  it('else reads all rows, with a warning', function()
-    local run, app = open()
+  it('reads all rows if explicit_ranges is false, with a warning', function()
+    local run, app = open 'return { explicit_ranges = false }'
     assert.equal(10, run 'return #db.issues:range(tx, { x, limit = 20 })')
     assert.matches('^warning: procedures/p.lua:3: issues:range has no value for tenant.*all = true', app.warnings[1])
   end)
 
   it('is allowed with `all`, or with a bound on the only field', function()
-    for _, settings in ipairs { EXPLICIT, 'return {}' } do
+    for _, settings in ipairs { EXPLICIT, 'return { explicit_ranges = false }' } do
       local run, app = open(settings)
       assert.equal(10, run 'return #db.issues:range(tx, { all = true })')
       assert.equal(5, run "return db.issues.by_state:count(tx, { all = true, from = 'south' })")

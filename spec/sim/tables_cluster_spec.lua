@@ -51,10 +51,10 @@ local PROCEDURES = {
   ['procedures/look.lua'] = [[
     return { read_only = true, run = function(tx)
       local has_tables, db = pcall(require, 'tables')
-      local items, read = tx:scan {}, {}
+      local items, read = tx:scan(), {}
       for _, item in ipairs(items) do item.expires = tx:expiry(item.key) end
       for _, name in ipairs(has_tables and { 'by_email', 'by_city', 'by_age' } or {}) do
-        if db.users[name] and db.users[name]:is_ready(tx) then read[name] = db.users[name]:range(tx) end
+        if db.users[name] and db.users[name]:is_ready(tx) then read[name] = db.users[name]:range(tx, { all = true }) end
       end
       return items, read
     end }]],

@@ -105,13 +105,13 @@ describe('a table', function()
     assert.same({ 3, 4, 5 }, ids(on('users', 'range', { from = 3, to = 6 })))
     assert.same({}, on('users', 'range', { from = 6, to = 3 }))
     assert.same({ 7, 4 }, ids(on('users.by_city', 'range', { 'c1', from = 4, to = 10, reverse = true })))
-    assert.same({ 12, 1 }, ids(on('users.by_city', 'range', { from = { 'c0', 10 }, to = { 'c1', 4 } })))
+    assert.same({ 12, 1 }, ids(on('users.by_city', 'range', { all = true, from = { 'c0', 10 }, to = { 'c1', 4 } })))
     for path, all in pairs { users = { 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13 },
       ['users.by_city'] = { 13, 3, 6, 9, 12, 1, 4, 7, 10, 2, 5, 8, 11 } } do
       for _, reverse in ipairs { false, true } do
         local found, cursor, page = {}, nil
         repeat
-          page, cursor = on(path, 'range', { limit = 5, after = cursor, reverse = reverse })
+          page, cursor = on(path, 'range', { all = true, limit = 5, after = cursor, reverse = reverse })
           for _, row in ipairs(page) do table.insert(found, reverse and 1 or #found + 1, row.id) end
         until not cursor
         assert.same(all, found)
@@ -154,7 +154,7 @@ describe('a table', function()
       ['users.by_city:get needs a unique index'] = { 'users.by_city', 'get', 'c1', 1 },
       ["users.by_city:range has no option 'city'"] = { 'users.by_city', 'range', { city = 'c1' } },
       ['users.city must be a string, not 5'] = { 'users.by_city', 'range', { 5 } },
-      ['`after` must be a cursor that users:range'] = { 'users', 'range', { after = '00' } },
+      ['`after` must be a cursor that users:range'] = { 'users', 'range', { all = true, after = '00' } },
       ['the limit of users:range'] = { 'users', 'range', { limit = 0 } },
     } do fails(text, on, unpack(call)) end
     fails('write users:get(tx, ...)', run, app, 'db.users.get(tx, 1)')
@@ -284,7 +284,7 @@ describe('a table', function()
   it('allows a missing value twice in a unique index', function()
     local _, on = open(declare(USERS, "by_city = { 'city', unique = true }"))
     fill(on, 2, function(id) return { id = id, email = 'x' } end)
-    assert.same({ 1, 2 }, ids(on('users.by_city', 'range', {})))
+    assert.same({ 1, 2 }, ids(on('users.by_city', 'range', { all = true })))
   end)
 
   it('refuses a wrong declaration when the app is loaded', function()
@@ -337,7 +337,7 @@ describe('a table', function()
     app:push { ['tables.lua'] = app.files['tables.lua']:gsub("by = { 'f2' }", "other = { 'f3' }") }
     assert.same({ 'removing', 'building' }, { stages(app)['t100.by'], stages(app)['t100.other'] })
     app:run(1)
-    assert.equal(1, #app:call('on', 't100.other', 'range').result)
+    assert.equal(1, #app:call('on', 't100.other', 'range', { all = true }).result)
   end)
 end)
 
@@ -351,7 +351,7 @@ describe('a change of tables', function()
     local row = app:call('.table_report', 'status').indexes[1]
     assert.is_true(row.stage == 'building' and row.keys_done > 0 and row.keys_done < 300)
     assert.is_false(on('users.by_city', 'is_ready'))
-    fails('the index users.by_city is not ready', on, 'users.by_city', 'range', {})
+    fails('the index users.by_city is not ready', on, 'users.by_city', 'range', { all = true })
     on('users', 'update', 1, { city = 'new' })
     on('users', 'update', 299, { city = 'new' })
     on('users', 'delete', 2)
@@ -404,7 +404,7 @@ describe('a change of tables', function()
     local app, on = open()
     fill(on, 30)
     app:push { ['tables.lua'] = declare(USERS, "by_city = { 'age' }") }
-    fails('is not ready', on, 'users.by_city', 'range', {})
+    fails('is not ready', on, 'users.by_city', 'range', { all = true })
     app:run(1)
     assert.same({ ['users.by_city'] = 'ready' }, stages(app))
     assert.same({ 0, 30 }, { count(app, 'users.by_email'), count(app, 'users.by_city') })
@@ -487,7 +487,7 @@ describe('a change of tables', function()
     assert.same({ nil, 'revision 2 runs here, not 3' }, { app:call('.tables', 'settle', 3) })
     assert.is_true(app:call('.tables', 'settle', 2))
     app:run(1)
-    assert.equal(3, #on('users.by_city', 'range'))
+    assert.equal(3, #on('users.by_city', 'range', { all = true }))
   end)
 
   it('finds and repairs what plain writes have done', function()

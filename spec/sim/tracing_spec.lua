@@ -49,7 +49,6 @@ return function(tx)
   tx:put('a/long', msgpack.encode { text = ('x'):rep(300) })
   tx:put('a/other', msgpack.encode { id = 7 } .. 'x')
 end]],
-  ['procedures/doubt.lua'] = 'return function(tx) tx:scan { prefix = nil } return nil, nil end',
 }
 local BEFORE = { ['a/from'] = '5', ['a/old'] = 'x' }
 
@@ -143,10 +142,6 @@ for _, place in ipairs { 'without a cluster', 'in a batch', 'over regions' } do
       app:put('a/job', 'x')
       assert.same({ 'taken' }, dry:wait()[1].results)
       assert.equal('taken', real:wait())
-    end)
-
-    it('has the warnings in its trace', function()
-      assert.matches('warning: procedures/doubt.lua:1', tostring(open():trace 'doubt'))
     end)
   end)
 end

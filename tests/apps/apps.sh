@@ -128,18 +128,20 @@ says 'push shop'
 says 'call shop'
 until_does dev app history -n shop
 
-case_of 'a new app keeps digits and nulls, and an older one is warned'
+case_of 'a new app keeps digits and nulls, and its namespace keeps its settings'
 mkdir -p "$tmp/bank/procedures" "$tmp/bank/lib"
 echo "return function(tx, id, row) tx:put('account/' .. id, json.encode(row)) end" >"$tmp/bank/procedures/open.lua"
 run 0 anna app push "$tmp/bank" -n bank
 run 0 anna call -n bank --json open 4000123412341231 '[1,null]'
-until_says 'open.lua:1: a number was rounded' anna log tail
-says 'a list has lost its nulls'
-cp "$shop/app.settings.lua" "$tmp/bank"
-run 0 anna app push "$tmp/bank" -n bank
-run 0 anna call -n bank --json open 4000123412341231 '[1,null]'
 run 0 anna kv get -n bank account/4000123412341231 -o raw
 is '[1,null]'
+echo 'return { exact_numbers = false }' >"$tmp/bank/app.settings.lua"
+run 0 anna app push "$tmp/bank" -n bank
+errs 'added    app.settings.lua'
+rm "$tmp/bank/app.settings.lua"
+run 0 anna app push "$tmp/bank" -n bank
+errs 'kept     exact_numbers = false'
+run 0 anna app diff "$tmp/bank" -n bank
 
 case_of 'a procedure that reads a snapshot gets a history, or a warning'
 echo "return { snapshot = true, run = function(tx) return #tx:scan() end }" >"$tmp/bank/procedures/count.lua"

@@ -35,7 +35,9 @@ end
 ---@return flotilla.JobRecord?
 function record.load(tx, name)
   local value = tx:get(record.key(name))
-  return value and msgpack.decode(value)
+  local job = value and msgpack.decode(value)
+  if job then setmetatable(job.args, nil) end -- arg_count has their length, so nulls at their end may go
+  return job
 end
 
 --- Returns true if a job has steps to come. A record that was copied without its timer has none.

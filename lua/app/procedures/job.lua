@@ -42,7 +42,7 @@ local function do_keys(tx, job, step)
     step.key = key
     if native.has_written(key) then value = tx:get(key) end -- `each` has changed it, for an earlier key
     if value and key:sub(1, #record.PREFIX) ~= record.PREFIX then
-      local result, reason = each(tx, key, value, unpack(job.args, 1, job.arg_count))
+      local result, reason = native.check_refusal(each(tx, key, value, unpack(job.args, 1, job.arg_count)))
       if not result and reason ~= nil then
         step.refusal = reason
         return
@@ -71,7 +71,7 @@ local function finish(tx, job, step)
   job.state, job.key, job.reason = 'done', nil, nil
   record.save(tx, job)
   if not job.done then return end
-  local result, reason = procedure_of(job.done)(tx, unpack(job.args, 1, job.arg_count))
+  local result, reason = native.check_refusal(procedure_of(job.done)(tx, unpack(job.args, 1, job.arg_count)))
   if not result then step.refusal = reason end
 end
 

@@ -15,12 +15,48 @@ local function in_program(name)
   return function(_, given, rest) return require('app_changes')[name](given, rest) end
 end
 
+--- Returns the position of the stored settings (runtime/script/app/app_settings.h) in a list of files, and that item.
+---@param files table[]?
+---@return integer?, table?
+local function find_settings(files)
+  for i, file in ipairs(files or {}) do
+    if file.name == 'app.settings.lua' then return i, file end
+  end
+end
+
+--- Gives a revision the files that its author has pushed.
+---@param stored kv.Revision
+---@return kv.Revision
+local function as_pushed(stored)
+  local i, item = find_settings(stored.files)
+  if not (i and item and item.is_generated) then return stored end
+  if item.source then stored.files[i] = { name = item.name, text = item.source } else table.remove(stored.files, i) end
+  return stored
+end
+
+--- Runs app.push. A PD leader before cluster version 8, which says nothing of `is_lenient`, would drop stored settings.
+---@param arguments table
+---@param host kv.Host
+local function push(arguments, host)
+  local old = host.call('app.revision', { namespace = arguments.namespace })
+  local _, stored = find_settings(old.files)
+  if stored and stored.is_generated and old.is_lenient == nil then
+    local i, own = find_settings(arguments.files)
+    if own and own.text ~= stored.source then
+      error('the PD leader runs an earlier release, so app.settings.lua cannot change now: finish the upgrade first', 0)
+    end
+    stored.source = own and own.text
+    arguments.files[i or #arguments.files + 1] = stored
+  end
+  return host.call('app.push', arguments)
+end
+
 ---@param arguments table
 ---@param host kv.Host
 ---@return kv.Revision
 local function revision(arguments, host)
   local ok, result = pcall(host.call, 'app.revision', { namespace = arguments.namespace, revision = arguments.revision })
-  if ok then return result end
+  if ok then return as_pushed(result) end
   if arguments.may_be_new and tostring(result):find 'NOT_FOUND: there is no namespace' then
     return { revision = 0, params = {}, is_new = true }
   end
@@ -30,7 +66,7 @@ end
 ---@type kv.Verb[]
 return {
   {
-    name = 'app.push', doc = 'Makes files the app of a namespace.',
+    name = 'app.push', doc = 'Makes files the app of a namespace.', run = push,
     args = { NAMESPACE, FILES, BASE, MESSAGE },
     command = {
       summary = 'make a folder the app of a namespace', arguments = 'DIR', run = in_program 'push',
@@ -81,7 +117,7 @@ an earlier revision; calls go on meanwhile. An app that does not load is refused
       { name = 'to', type = 'integer', min = 0, doc = 'the newer one; default: the one in force' },
     },
     run = function(arguments, host)
-      local function get(number) return host.call('app.revision', { namespace = arguments.namespace, revision = number }) end
+      local function get(number) return revision({ namespace = arguments.namespace, revision = number }, host) end
       return require('lib.revisions').compare(get(arguments.from), get(arguments.to))
     end,
     command = {
@@ -118,7 +154,9 @@ an earlier revision; calls go on meanwhile. An app that does not load is refused
     args = { NAMESPACE, FILES },
     run = function(arguments, host)
       if host.call('app.history', { namespace = arguments.namespace }).revisions[1] then return end
-      return host.call('app.push', { namespace = arguments.namespace, files = arguments.files, message = 'restored from a backup' })
+      return host.call('app.push', {
+        namespace = arguments.namespace, files = arguments.files, message = 'restored from a backup', is_restored = true,
+      })
     end,
   },
 }

@@ -19,14 +19,15 @@ struct change {
     struct node_cluster_request *request;
     struct value *draft;
     struct value content;       /* the answer to policy.draft */
-    struct value snapshot_file; /* as for node_apps_check() */
+    struct value files, before; /* of an app: those to save; the last revision that had any */
+    struct node_app_notes notes;
     struct pd_wait wait;
 };
 
 static bool lacks_history(const struct change *c)
 {
     const struct storage_namespace *ns =
-        c->snapshot_file.kind == VALUE_NIL
+        c->notes.snapshot_file.kind == VALUE_NIL
             ? NULL
             : node_pd_client_namespace_by_id(c->node->pd_client, pd_revision_app(c->draft));
     return ns != NULL && ns->mode.history_s == 0;
@@ -37,8 +38,13 @@ static void end_change(struct change *c, err_t rc)
     value_put_map(c->request->result);
     value_set_number(c->request->result, "revision", (double)pd_revision_number(c->draft));
     if (lacks_history(c))
-        value_put_copy(value_set(c->request->result, "needs_history"), &c->snapshot_file);
-    value_put_nil(&c->snapshot_file);
+        value_put_copy(value_set(c->request->result, "needs_history"), &c->notes.snapshot_file);
+    if (c->notes.kept.len > 0)
+        value_put_bytes(value_set(c->request->result, "kept_settings"), buf_bytes(&c->notes.kept));
+    value_put_nil(&c->notes.snapshot_file);
+    buf_free(&c->notes.kept);
+    value_put_nil(&c->files);
+    value_put_nil(&c->before);
     node_cluster_end(c->request, rc);
     value_free(c->draft);
     free(c);
@@ -184,6 +190,36 @@ static err_t find_app(const struct node *n, const struct value *arguments, uint3
     return ERR_OK;
 }
 
+static void app_check_ended(void *user, err_t rc, const char *why)
+{
+    struct change *c = user;
+    value_put_copy(value_set(c->draft, "files"), &c->files);
+    save_change(c, rc, why);
+}
+
+/* The verb app.import of a node before cluster version 8 sends only its fixed message. */
+static bool is_restore(const struct value *arguments)
+{
+    return value_get_bool(arguments, "is_restored", false) ||
+           bytes_equal(value_get_bytes(arguments, "message", BYTES("")),
+                       BYTES("restored from a backup"));
+}
+
+static void check_app(struct change *c, bool is_push)
+{
+    struct pd *pd = c->node->pd;
+    uint64_t number = pd_revision_number(c->draft);
+    struct script_app_change change = { .is_push = is_push,
+                                        .is_first = number == 1,
+                                        .cluster_version = pd_version(pd) };
+    while (change.before == NULL && --number > 0 &&
+           pd_revisions_get(pd, pd_revision_app(c->draft), number, &c->before,
+                            &(struct err){ 0 }) == ERR_OK)
+        change.before = value_get(&c->before, "files");
+    value_put_copy(&c->files, value_get(c->draft, "files"));
+    node_apps_check(c->node->parts->apps, &c->files, &change, &c->notes, app_check_ended, c);
+}
+
 /* Runs app.push and app.rollback. */
 void node_app_change(struct node *n, const struct value *arguments,
                      struct node_cluster_request *request)
@@ -200,8 +236,7 @@ void node_app_change(struct node *n, const struct value *arguments,
     if (rc != ERR_OK)
         end_change(c, rc);
     else if (value_get(c->draft, "files") != NULL)
-        node_apps_check(n->parts->apps, value_get(c->draft, "files"), &c->snapshot_file,
-                        save_change, c);
+        check_app(c, strcmp(action, "push") == 0 && !is_restore(arguments));
     else
         save_change(c, ERR_OK, "");
 }
@@ -226,9 +261,13 @@ NODE_CLUSTER_COMMAND(app_revision)
     (void)durable;
     if (rc == ERR_OK)
         rc = find_app(n, arguments, &app, e);
-    return rc == ERR_OK ? pd_revisions_get(
-                              n->pd, app, value_get_u64(arguments, "revision", PD_IN_FORCE), ret, e)
-                        : rc;
+    if (rc == ERR_OK)
+        rc =
+            pd_revisions_get(n->pd, app, value_get_u64(arguments, "revision", PD_IN_FORCE), ret, e);
+    if (rc == ERR_OK)
+        value_set_bool(ret, "is_lenient",
+                       script_app_settings_are_lenient(value_get(ret, "files"), pd_version(n->pd)));
+    return rc;
 }
 
 /* For stores and backups, which know a namespace by its id. */

@@ -313,8 +313,9 @@ err_t node_apps_work(struct node_apps *apps, struct env_job *job, struct err *e)
 
 struct check {
     struct env_job job;
-    const struct value *files;
-    struct value *snapshot_file;
+    struct value *files;
+    struct script_app_change change;
+    struct node_app_notes *notes;
     struct script_app_limits limits;
     struct err error;
     uint32_t version;   /* of the cluster, which the app needs; 0: any */
@@ -329,13 +330,15 @@ static void run_check(struct env_job *job)
     struct check *c = container_of(job, struct check, job);
     struct script_app_files *files = NULL;
     const char *snapshot_file = NULL;
-    if (script_app_files_new(c->files, &files, &c->error) != ERR_OK ||
+    if (script_app_settings_store(c->files, &c->change, &c->limits, &c->notes->kept, &c->error) !=
+            ERR_OK ||
+        script_app_files_new(c->files, &files, &c->error) != ERR_OK ||
         script_app_check(files, &c->limits, &snapshot_file, &c->error) != ERR_OK)
         err_wrap(&c->error, ERR_INVALID_ARGUMENT, "the app does not load, so nothing was changed");
     else
         c->version = script_app_files_version(files, &c->too_new);
     if (snapshot_file != NULL)
-        value_put_text(c->snapshot_file, snapshot_file);
+        value_put_text(&c->notes->snapshot_file, snapshot_file);
     script_app_files_release(files);
 }
 
@@ -348,14 +351,16 @@ static void check_ended(struct env_job *job)
     free(c);
 }
 
-void node_apps_check(struct node_apps *apps, const struct value *files, struct value *snapshot_file,
+void node_apps_check(struct node_apps *apps, struct value *files,
+                     const struct script_app_change *change, struct node_app_notes *notes,
                      void (*done)(void *user, err_t rc, const char *why), void *user)
 {
     const struct config *config = &apps->node->config;
     struct check *c = must_malloc(sizeof *c);
     *c = (struct check){ .job = { .run = run_check, .done = check_ended },
                          .files = files,
-                         .snapshot_file = snapshot_file,
+                         .change = *change,
+                         .notes = notes,
                          .limits = { .instructions = config->procedures.instructions,
                                      .memory_bytes = config->procedures.memory_bytes,
                                      .env = apps->node->env,

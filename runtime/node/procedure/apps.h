@@ -16,7 +16,7 @@
  * older one. docs/internals/decisions/0017-regions-vouch-for-revisions.md has the reasons. */
 #pragma once
 
-#include "script/app.h"
+#include "script/app_settings.h"
 
 struct env_job;
 struct node_apps;
@@ -44,9 +44,15 @@ static inline bool node_app_is_accepted(const struct node_app *app, uint64_t sin
 /* Fetches the revision of the key's region in the background. This may fail silently. */
 void node_apps_learn(struct node_apps *apps, uint32_t ns, struct bytes key);
 
-/* Loads `files` on another thread, to see whether they can be pushed. They must live until `done`, like
- * `snapshot_file`, which gets the name of a procedure's file that needs a history, if there is one. */
-void node_apps_check(struct node_apps *apps, const struct value *files, struct value *snapshot_file,
+/* What the author of a change should know. */
+struct node_app_notes {
+    struct value snapshot_file; /* the name of a procedure's file that needs a history, or nil */
+    struct buf kept;            /* as for script_app_settings_store() */
+};
+/* Puts the settings into `files`, and loads them on another thread, to see whether they can be pushed. `files`,
+ * `change->before` and `notes` must live until `done`. */
+void node_apps_check(struct node_apps *apps, struct value *files,
+                     const struct script_app_change *change, struct node_app_notes *notes,
                      void (*done)(void *user, err_t rc, const char *why), void *user);
 /* As node_spread_describe(). */
 void node_apps_describe(const struct node_apps *apps, uint32_t ns, struct value *history);

@@ -30,6 +30,7 @@ static const char PROCEDURES[] = "procedures/", SUFFIX[] = ".lua";
 struct script_app_files {
     atomic_uint references;
     atomic_uint settings_version; /* of the cluster, which they need; set by a load */
+    bool is_strict;
     size_t count;
     struct file {
         char *name, *module; /* "lib/stock.lua", "lib.stock" */
@@ -86,6 +87,7 @@ err_t script_app_files_new(const struct value *list, struct script_app_files **r
     struct script_app_files *files =
         must_calloc(1, sizeof *files + list->count * sizeof files->list[0]);
     atomic_init(&files->references, 1);
+    files->is_strict = script_app_is_strict(list);
     err_t rc = ERR_OK;
     for (size_t i = 0; rc == ERR_OK && i < list->count; i++)
         rc = add_file(files, &list->items[i], e);
@@ -255,9 +257,8 @@ static err_t conclude(lua_State *L, struct script_app *app, struct buf *result)
     if (lua_gettop(L) == 0)
         lua_pushboolean(L, true);
     bool is_refused = !lua_toboolean(L, 1) && !lua_isnoneornil(L, 2);
-    if (lua_gettop(L) == 2 && !lua_toboolean(L, 1) && !is_refused && !app->run.call->is_read_only)
-        script_app_warn(L, "the reason in `return nil, reason` is nil, so the call is not refused, "
-                           "and its writes count: give a reason");
+    if (!app->run.call->is_read_only && !bytes_starts_with(app->run.call->procedure, BYTES(".")))
+        script_app_check_refusal(L, 1);
     script_app_pack(L, is_refused ? 2 : 1, is_refused ? 1 : lua_gettop(L), result);
     return is_refused ? ERR_CALL_REFUSED : ERR_OK;
 }
@@ -551,6 +552,7 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     call->instructions = s->instructions;
     lua_settop(s->L, DESCRIBE);
     forget_modules(app);
+    script_app_forget_rounded(app);
     app->run.call = NULL;
     s->assured = 0;
     if (app->text.cap > SCRIPT_APP_VALUES_MAX)
@@ -595,6 +597,11 @@ static int l_prepare(lua_State *L)
     const struct file *settings = settings_of(app->files);
     if (settings != NULL)
         app->files->settings_version = script_app_read_settings(L, app, buf_bytes(&settings->text));
+    app->is_strict = app->files->is_strict;
+    if (app->settings[SCRIPT_APP_EXACT_NUMBERS] == SCRIPT_APP_ON)
+        app->state->spell = script_app_spell;
+    else if (app->settings[SCRIPT_APP_EXACT_NUMBERS] == SCRIPT_APP_UNSET)
+        app->state->spell = script_app_note_rounding;
     script_app_globals_open(L, app);
     script_app_library_open(L, app);
     script_app_tx_open(L, app);
@@ -744,6 +751,13 @@ err_t script_app_open(struct script_app_files *files, const struct script_app_li
     return open_app(files, limits, /* is_check */ false, ret, e);
 }
 
+err_t script_app_open_checked(struct script_app_files *files,
+                              const struct script_app_limits *limits, struct script_app **ret,
+                              struct err *e)
+{
+    return open_app(files, limits, /* is_check */ true, ret, e);
+}
+
 uint64_t script_app_bytes_held(const struct script_app *app)
 {
     return app->state->counted;
@@ -778,7 +792,7 @@ err_t script_app_check(struct script_app_files *files, const struct script_app_l
     struct script_app *app = NULL;
     struct script_finding found;
     bool has_procedure = false;
-    err_t rc = open_app(files, limits, /* is_check */ true, &app, e);
+    err_t rc = script_app_open_checked(files, limits, &app, e);
     if (rc == ERR_OK && snapshot_file != NULL)
         *snapshot_file = app->snapshot_file;
     script_app_close(app);

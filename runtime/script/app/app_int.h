@@ -1,9 +1,20 @@
 /* Shared by the files of an app's Lua state. */
 #pragma once
 
+#include "base/map.h"
 #include "base/msgpack.h"
 #include "sandbox/limit.h"
 #include "script/app.h"
+
+enum script_app_setting {
+    SCRIPT_APP_EXACT_NUMBERS,
+    SCRIPT_APP_LISTS_KEEP_NULLS,
+    SCRIPT_APP_EXPLICIT_RANGES,
+    SCRIPT_APP_SETTING_COUNT
+};
+/* Only an app from before the settings were stored has some unset. It behaves as if they were off, until that would
+ * damage data: then the call fails. */
+enum script_app_choice { SCRIPT_APP_UNSET, SCRIPT_APP_OFF, SCRIPT_APP_ON };
 
 struct script_app {
     struct script_state *state;
@@ -25,9 +36,10 @@ struct script_app {
     const char *snapshot_file; /* of some procedure with `snapshot = true`, in `files`; or NULL */
     lua_CFunction tonumber;    /* of the sandbox */
     struct buf packed, text;
-    bool lists_keep_nulls; /* the setting; `state->spell` stands for exact_numbers */
-    bool explicit_ranges;  /* the setting */
-    uint64_t rounded_numbers, lost_nulls, lost_work; /* how often each damage has shown */
+    enum script_app_choice settings[SCRIPT_APP_SETTING_COUNT];
+    bool is_strict; /* see app_settings.h */
+    struct map
+        rounded[2]; /* hashes of the run's rounded texts: of fractions, and of large numbers */
 
     struct script_app_run {
         struct script_app_call *call; /* NULL: the files are being loaded */
@@ -64,6 +76,10 @@ static inline void script_app_push_bytes(lua_State *L, struct bytes b)
 
 /* ---- app.c ---- */
 
+/* Like script_app_open(), but limits the time for compiling. */
+MUST_USE err_t script_app_open_checked(struct script_app_files *files,
+                                       const struct script_app_limits *limits,
+                                       struct script_app **ret, struct err *e);
 /* Pushes the function of `call->procedure`, and sets the call's flags. False: there is none. */
 bool script_app_push_procedure(lua_State *L, struct script_app *app, struct script_app_call *call);
 /* True if the run has ended for a cause that is not in the procedure, such as a lock, or too little room. */
@@ -84,18 +100,35 @@ void script_app_library_push_name(lua_State *L, struct bytes procedure); /* of i
 /* Pushes the text of 'flotilla.show' for the value at `index`. That costs the call no instructions. */
 void script_app_library_show(lua_State *L, int index);
 
-/* ---- mistakes.c ---- */
+/* ---- app_settings.c ---- */
 
 #define SCRIPT_APP_SETTINGS "app.settings.lua" /* no module can have this name */
 enum { SCRIPT_APP_VERSION_LIBRARY = 5, SCRIPT_APP_VERSION_EXPLICIT_RANGES = 6 };
 /* Returns the cluster version that the settings need. */
 uint32_t script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text);
+bool script_app_is_strict(const struct value *files);
+
+/* ---- mistakes.c ---- */
+
 void script_app_mistakes_open(lua_State *L); /* adds to the table `native`, on top of the stack */
-/* Tells specs and traces of a likely mistake in the running line. Changes nothing else, not even the budget. */
-void script_app_warn(lua_State *L, const char *text);
-/* Warns if a text that is stored has a rounded number. */
-void script_app_check_digits(lua_State *L, struct script_app *app, struct bytes text);
-void script_app_warn_of_nulls(lua_State *L);
+/* Raises an error in a strict app. Otherwise it tells traces, and changes nothing else, not even the budget. */
+void script_app_report_mistake(lua_State *L, const char *text);
+/* The same for a refusal without a reason. The results of a procedure are the stack from `first` on. */
+void script_app_check_refusal(lua_State *L, int first);
+
+/* ---- rounded.c ---- */
+
+void script_app_note_rounding(lua_State *L, int index); /* as script_state.spell */
+void script_app_refuse_rounded(lua_State *L, struct script_app *app, struct bytes key,
+                               struct bytes value);
+/* Ends the call if a write has a number that this run has rounded. */
+static inline void script_app_check_digits(lua_State *L, struct script_app *app, struct bytes key,
+                                           struct bytes value)
+{
+    if (app->rounded[false].count + app->rounded[true].count > 0)
+        script_app_refuse_rounded(L, app, key, value);
+}
+void script_app_forget_rounded(struct script_app *app);
 
 /* ---- duplicate.c ---- */
 

@@ -1,7 +1,8 @@
 /* The setting `exact_numbers`: a number becomes a text that reads back as the same number. LuaJIT writes 14 digits.
  *
- * The sandbox's functions ask script_app_spell(). The operator `..` asks nobody, so each chain of it becomes a call
- * before a file is compiled. All lines keep their numbers, and the last argument names the operands for errors:
+ * The sandbox's functions ask script_app_spell(), or rounded.c while the setting has no value. The operator `..` asks
+ * nobody, so each chain of it becomes a call before a file is compiled. All lines keep their numbers, and the last
+ * argument names the operands for errors:
  *
  *   'account/' .. id .. '/' .. n + 1
  *   (FUNCTION('account/', id, '/', n + 1, ',id,,,')) */
@@ -16,6 +17,7 @@
 
 /* The sign U+2025, two dots. Lua takes it for a name, and no variable of an app will hide it. */
 #define FUNCTION "\xe2\x80\xa5"
+enum { CALL_COST = 2 }; /* instructions that a call has more than the operator */
 enum { FRACTION_COST = 300, DEPTH_MAX = 256 }; /* LuaJIT compiles 200 levels */
 
 void script_app_spell(lua_State *L, int index)
@@ -25,6 +27,9 @@ void script_app_spell(lua_State *L, int index)
     script_integer whole;
     lua_Number x = lua_tonumber(L, index);
     if (app->run.is_trusted || !isfinite(x)) /* scripts of EVAL keep the numbers of Redis */
+        return;
+    if (x != 0 && fabs(x) < 1e14 &&
+        x == floor(x)) /* Lua writes the same, and needs no new string */
         return;
     if (script_integer_from(L, index, &whole)) {
         script_app_push_bytes(L, script_integer_text(whole, room));
@@ -55,7 +60,9 @@ static void refuse_operand(lua_State *L, int index)
 /* Works from the right, like `..`. Only numbers that meet no metamethod become text. */
 static int l_join(lua_State *L)
 {
-    luaL_checkany(L, 1);
+    struct script_state *s = script_state_of(L);
+    luaL_checkany(L, 3);
+    s->instructions -= s->instructions >= CALL_COST ? CALL_COST : 0;
     lua_insert(L, 1);
     for (int top = lua_gettop(L); top > 2; top = lua_gettop(L)) {
         int texts = 0;

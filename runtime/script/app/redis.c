@@ -270,6 +270,8 @@ static int l_procedure(lua_State *L)
             L, app,
             err_set(&app->error, ERR_CALL_FAILED,
                     "FCALL cannot wait: call this procedure with a client of Flotilla"));
+    if (!inner.is_read_only)
+        script_app_check_refusal(L, ARGUMENTS + 1);
     lua_pushboolean(L, true);
     lua_replace(L, ARGUMENTS);
     return lua_gettop(L) - ARGUMENTS + 1;

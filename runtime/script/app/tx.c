@@ -15,7 +15,6 @@
 enum { METHOD_COST = 40, ERROR_COST = 1000 }; /* instructions */
 /* A time below this is more likely one in seconds, or a duration. */
 #define SECONDS_AS_MS_MAX 100000000000ULL
-enum { NUMBER_BYTES_MAX = 24 }; /* of a value that is one number */
 
 /* ---- Errors ---- */
 
@@ -115,6 +114,14 @@ static struct bytes text_at(lua_State *L, int index, const char *what)
     if (lua_type(L, index) != LUA_TSTRING)
         script_app_raise(L, "%s must be a string, not %s", what, luaL_typename(L, index));
     return script_app_bytes(L, index);
+}
+
+/* Returns the first argument of a method that changes this key. */
+static struct bytes changed_key(lua_State *L, struct script_app *app)
+{
+    struct bytes key = text_at(L, 2, "key");
+    script_app_check_digits(L, app, key, BYTES(""));
+    return key;
 }
 
 static uint64_t unsigned_at(lua_State *L, int index, const char *what)
@@ -301,9 +308,8 @@ struct script_app_page script_app_scan(lua_State *L)
     size_t count = 0;
     push_options(L, 2, "scan", "prefix, from, to, limit, reverse, bytes");
     if (lua_istable(L, 2) && lua_isnil(L, PREFIX) && lua_isnil(L, FROM) && lua_isnil(L, TO))
-        script_app_warn(L,
-                        "prefix, from and to are all nil, so the scan reads the whole namespace: "
-                        "if you mean that, write prefix = ''");
+        script_app_report_mistake(L, "prefix, from and to are all nil, which would scan the whole "
+                                     "namespace: if you mean that, write prefix = ''");
     struct txn_span range = { .start = lua_isnil(L, FROM) ? BYTES("") : text_at(L, FROM, "from"),
                               .down = lua_toboolean(L, REVERSE) };
     if (!lua_isnil(L, TO))
@@ -407,8 +413,10 @@ static struct txn_expiry expiry_at(lua_State *L, struct script_app *app, int ind
         if (ms > hlc_physical(txn_draft_call(app->run.call->draft)->now) + TXN_TTL_MS_MAX)
             script_app_raise(L, "expires_ms is more than ten years after tx.now");
         if (ms < SECONDS_AS_MS_MAX)
-            script_app_warn(L, "expires_ms is before 1974, so the key expires at once: it counts "
-                               "milliseconds since 1970, like tx.now; for a duration use ttl_ms");
+            script_app_report_mistake(L,
+                                      "expires_ms is before 1974, so the key would expire at once: "
+                                      "it counts milliseconds since 1970, like tx.now; for a "
+                                      "duration use ttl_ms");
         expiry.expires = hlc_pack(ms, ms == 0); /* the stamp 0 would mean never */
     }
     return expiry;
@@ -420,9 +428,7 @@ static int l_put(lua_State *L)
     char room[SCRIPT_INTEGER_ROOM];
     struct txn_expiry expiry = expiry_at(L, app, 4, "put");
     struct bytes key = text_at(L, 2, "key"), value = value_at(L, app, 3, room);
-    script_app_check_digits(L, app, key);
-    if (value.len <= NUMBER_BYTES_MAX && lua_type(L, 3) == LUA_TSTRING)
-        script_app_check_digits(L, app, value);
+    script_app_check_digits(L, app, key, value);
     script_limit_charge_bytes(L, value.len);
     raise_unless_ok(L, app, txn_draft_put(draft_of(app), key, value, &expiry, &app->error));
     return 0;
@@ -431,7 +437,8 @@ static int l_put(lua_State *L)
 static int l_delete(lua_State *L)
 {
     struct script_app *app = begin_write(L);
-    raise_unless_ok(L, app, txn_draft_delete(draft_of(app), text_at(L, 2, "key"), &app->error));
+    struct bytes key = changed_key(L, app);
+    raise_unless_ok(L, app, txn_draft_delete(draft_of(app), key, &app->error));
     return 0;
 }
 
@@ -451,6 +458,7 @@ static int l_delete_range(lua_State *L)
     struct script_app_page page = script_app_scan(L);
     for (size_t i = 0; i < page.count; i++) {
         script_limit_charge(L, METHOD_COST / 4);
+        script_app_check_digits(L, app, page.items[i].key, BYTES(""));
         err_t rc = txn_draft_delete(draft_of(app), page.items[i].key, &app->error);
         if (rc != ERR_OK) /* pcall() must not leave a part of the range deleted */
             script_app_leave(L, app, rc == ERR_TOO_LARGE ? ERR_CALL_OVER_BUDGET : rc);
@@ -467,10 +475,9 @@ static int l_delete_range(lua_State *L)
 static int l_add(lua_State *L)
 {
     struct script_app *app = begin_write(L);
-    struct bytes key = text_at(L, 2, "key");
+    struct bytes key = changed_key(L, app);
     script_integer delta;
     int64_t sum = 0;
-    script_app_check_digits(L, app, key);
     if (!script_integer_from(L, 3, &delta) || delta > INT64_MAX)
         script_app_raise(L, "delta must be a whole number within 2^53, or an i64");
     struct txn_expiry expiry = expiry_at(L, app, 4, "add");
@@ -483,7 +490,7 @@ static int l_add(lua_State *L)
 static int l_expire(lua_State *L)
 {
     struct script_app *app = begin_write(L);
-    struct bytes key = text_at(L, 2, "key");
+    struct bytes key = changed_key(L, app);
     struct txn_expiry expiry = expiry_at(L, app, 3, "expire");
     if (expiry.is_kept)
         script_app_raise(L, "expire replaces the key's expiry: leave out keep");
@@ -494,7 +501,7 @@ static int l_expire(lua_State *L)
 static int l_touch(lua_State *L)
 {
     struct script_app *app = begin_write(L);
-    struct bytes key = text_at(L, 2, "key");
+    struct bytes key = changed_key(L, app);
     uint64_t ttl_ms = ttl_at(L, 3);
     raise_unless_ok(L, app, txn_draft_touch(draft_of(app), key, ttl_ms, &app->error));
     return 0;
@@ -519,10 +526,10 @@ static int schedule(lua_State *L, bool is_built_in)
     enum { KEY = 2, DELAY, PROCEDURE };
     struct script_app *app = begin_change(L);
     struct bytes key = text_at(L, KEY, "key");
-    script_app_check_digits(L, app, key);
     uint64_t delay_ms = script_app_delay_at(L, app, DELAY);
     struct bytes procedure = text_at(L, PROCEDURE, "a procedure's name");
     script_app_pack(L, PROCEDURE + 1, lua_gettop(L) - PROCEDURE, &app->packed);
+    script_app_check_digits(L, app, key, buf_bytes(&app->packed));
     lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.procedures);
     lua_pushvalue(L, PROCEDURE);
     lua_rawget(L, -2);
@@ -551,8 +558,8 @@ static int l_cancel(lua_State *L)
 {
     struct script_app *app = begin_change(L);
     bool existed = false;
-    raise_unless_ok(L, app,
-                    txn_draft_cancel(draft_of(app), text_at(L, 2, "key"), &existed, &app->error));
+    struct bytes key = changed_key(L, app);
+    raise_unless_ok(L, app, txn_draft_cancel(draft_of(app), key, &existed, &app->error));
     lua_pushboolean(L, existed);
     return 1;
 }

@@ -4,6 +4,7 @@
  *   list       a table whose keys are whole numbers from 1, with few holes, unless it is marked as a map
  *              With the setting `lists_keep_nulls`, one that arrives is marked with its length: as `__length`, which
  *              it keeps, if it would lose nulls; else as `__list`, up to which holes do not make it a map
+ *              Without a value for the setting it gets `__length` too, and the call fails where that would count
  *   map        any other table, in the order of pairs()
  *   nil        also json.null, which can stand in a list */
 #include "app_int.h"
@@ -125,10 +126,26 @@ static bool has_few_holes(lua_Number length, size_t count)
     return length <= (lua_Number)(2 * count + HOLES_MORE);
 }
 
+static enum script_app_choice null_setting(lua_State *L)
+{
+    return script_app_of(L)->settings[SCRIPT_APP_LISTS_KEEP_NULLS];
+}
+
+static void refuse_lost_nulls(lua_State *L)
+{
+    struct script_app *app = script_app_of(L);
+    err_set(&app->error, ERR_CALL_FAILED,
+            "a list would lose its nulls, and become shorter or a map: set lists_keep_nulls = true "
+            "in " SCRIPT_APP_SETTINGS ", or false to go on dropping them");
+    if (app->run.call == NULL)
+        script_app_raise(L, "%s", app->error.msg);
+    script_app_leave(L, app, ERR_CALL_FAILED);
+}
+
 /* Returns the length with which a list has arrived, if it is marked; else 0. May push a value. */
 static lua_Number marked_length(lua_State *L, int index, const char *mark)
 {
-    if (!script_app_of(L)->lists_keep_nulls || !luaL_getmetafield(L, index, mark))
+    if (null_setting(L) == SCRIPT_APP_OFF || !luaL_getmetafield(L, index, mark))
         return 0;
     return fmin(fmax(lua_tonumber(L, -1), 0), INT32_MAX / 2);
 }
@@ -144,6 +161,9 @@ static size_t survey(lua_State *L, int index, bool *is_list)
     *is_list =
         has_few_holes(keys.highest - arrived, keys.count) && !luaL_getmetafield(L, index, "__map");
     lua_settop(L, top);
+    if (marked > 0 && *is_list && null_setting(L) == SCRIPT_APP_UNSET &&
+        (marked > keys.highest || !has_few_holes(keys.highest, keys.count)))
+        refuse_lost_nulls(L);
     return *is_list ? (size_t)fmax(keys.highest, marked) : keys.count;
 }
 
@@ -242,13 +262,11 @@ void script_app_mark_list(lua_State *L, uint32_t count, uint32_t nulls)
     }
     if (app->run.is_trusted || (is_intact && has_few_holes(count, 1)))
         return;
-    if (app->lists_keep_nulls) {
+    if (null_setting(L) == SCRIPT_APP_ON || (null_setting(L) == SCRIPT_APP_UNSET && !is_intact)) {
         lua_createtable(L, 0, 1);
         lua_pushnumber(L, count);
         lua_setfield(L, -2, is_intact ? "__list" : "__length");
         lua_setmetatable(L, -2);
-    } else if (!is_intact) {
-        script_app_warn_of_nulls(L);
     }
 }
 

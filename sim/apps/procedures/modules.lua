@@ -47,7 +47,7 @@ end
 function actions.range(tx, name, range, from, to, reverse, limit)
   local order, found = name == 'key' and orders or orders[name], {}
   local page
-  range.from, range.to, range.reverse, range.limit = from or nil, to or nil, reverse, limit
+  range.all, range.from, range.to, range.reverse, range.limit = true, from or nil, to or nil, reverse, limit
   repeat
     local count, after = order:count(tx, range)
     page, range.after = order:range(tx, range)

@@ -83,7 +83,7 @@ end
 ---@param tx flotilla.Tx
 ---@param moved table
 local function note_unguarded(tx, moved)
-  for _, row in ipairs(people:range(tx)) do
+  for _, row in ipairs(people:range(tx, { all = true })) do
     local is_twin = row.id ~= moved.id and row.score == moved.score and row.city == moved.city
     if is_twin and not guards_city(tx) then tx:put('unguarded/' .. row.score, '') end
   end
@@ -124,7 +124,7 @@ function actions.audit(tx, name, limit, reverse, from, is_any_stage)
     missing[item.value] = from == 0 or tonumber(({ id = id, score = score, city = city })[field]) >= from or nil
   end
   repeat
-    page, after = order:range(tx, { from = from > 0 and from or nil, limit = limit, reverse = reverse, after = after })
+    page, after = order:range(tx, { all = true, from = from > 0 and from or nil, limit = limit, reverse = reverse, after = after })
     for _, row in ipairs(page) do
       local text, place = text_of(row), (row[field] or 0) * (reverse and -1 or 1)
       assert(place >= (last or place), name .. ' is out of order')
@@ -154,7 +154,7 @@ function actions.is_guarded(tx) return (ready(tx, 'by_score') or ready(tx, 'by_p
 -- Tries to store the score and the city of each row again, in a new row and in an old one, and looks them up.
 -- The index may be in any stage.
 function actions.copy_rows(tx)
-  local rows = people:range(tx)
+  local rows = people:range(tx, { all = true })
   for _, row in ipairs(rows) do
     if row.city and not row.is_brief then
       local copy, twins, count = { id = 0, score = row.score, city = row.city, zip = row.zip }, 0, 0
@@ -183,7 +183,7 @@ end
 -- Until the job has ended any row may vanish, and those that are `doomed` must.
 function actions.truncate(tx)
   if tx:get 'may_not_truncate' then return true end
-  for _, row in ipairs(people:range(tx)) do tx:put('doomed/' .. row.id, '') end
+  for _, row in ipairs(people:range(tx, { all = true })) do tx:put('doomed/' .. row.id, '') end
   return tx:put('truncating', people:truncate(tx, 'tables'))
 end
 
@@ -204,7 +204,7 @@ end
 
 function actions.tidy(tx)
   local is_taken = {}
-  for _, row in ipairs(people:range(tx)) do
+  for _, row in ipairs(people:range(tx, { all = true })) do
     if row.is_brief or is_taken[row.score] then actions.write(tx, 'delete', row.id, 0, 0, 0) end
     is_taken[row.score] = true
   end
@@ -213,7 +213,8 @@ end
 
 function actions.is_tidy(tx)
   for _, name in ipairs { 'by_score', 'by_points', 'by_city' } do
-    if #tx:scan { prefix = keys.encode('people.' .. name) } ~= (ready(tx, name) and #people:range(tx) or 0) then return false end
+    local entries = #tx:scan { prefix = keys.encode('people.' .. name) }
+    if entries ~= (ready(tx, name) and #people:range(tx, { all = true }) or 0) then return false end
   end
   return true
 end

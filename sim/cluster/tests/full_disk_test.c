@@ -87,7 +87,8 @@ static const char *const queue[][2] = {
       "function act.clear(tx) rows:truncate(tx) jobs.delete_range(tx, 'k', { prefix = 'k' }) end\n"
       "function act.smuggle(tx) act.clear(tx) tx:put('g', '') end\n"
       "function act.left(tx)\n"
-      "  return ('%s %d %d %s'):format(tx:get('c'), #tx:scan { prefix = 'k' }, #rows:range(tx, {}),\n"
+      "  return ('%s %d %d %s'):format(tx:get('c'), #tx:scan { prefix = 'k' },\n"
+      "    #rows:range(tx, { all = true }),\n"
       "    jobs.get(tx, 'k').state)\n"
       "end\n"
       "return function(tx, name) return act[name](tx) or 'done' end" },

@@ -4,7 +4,7 @@ local db = require 'tables'
 return {
   read_only = true,
   run = function(tx)
-    local all = { limit = 1000 }
+    local all = { all = true, limit = 1000 }
     return { (db.members:range(tx, all)), (db.members.by_email:range(tx, all)) }
   end,
 }

@@ -1,0 +1,140 @@
+#include "script/app_settings.h"
+
+#include "app_int.h"
+#include "base/must.h"
+#include "policy/sources.h"
+
+enum { SETTINGS_INSTRUCTIONS = 10000 };
+
+static const struct {
+    const char *name;
+    uint32_t version; /* of the cluster; earlier nodes refuse the name, also with `false` */
+} SETTINGS[SCRIPT_APP_SETTING_COUNT] = {
+    [SCRIPT_APP_EXACT_NUMBERS] = { "exact_numbers", SCRIPT_APP_VERSION_LIBRARY },
+    [SCRIPT_APP_LISTS_KEEP_NULLS] = { "lists_keep_nulls", SCRIPT_APP_VERSION_LIBRARY },
+    [SCRIPT_APP_EXPLICIT_RANGES] = { "explicit_ranges", SCRIPT_APP_VERSION_EXPLICIT_RANGES },
+};
+
+uint32_t script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text)
+{
+    struct script_state *s = app->state;
+    uint64_t budget = s->budget;
+    uint32_t version = SCRIPT_APP_VERSION_LIBRARY;
+    if (script_sources_compile(L, text, "@" SCRIPT_APP_SETTINGS) != 0)
+        lua_error(L);
+    lua_newtable(L);
+    lua_setfenv(L, -2);
+    s->budget = s->instructions + SETTINGS_INSTRUCTIONS;
+    lua_call(L, 0, 1);
+    s->budget = budget;
+    if (!lua_istable(L, -1))
+        script_app_raise(L, SCRIPT_APP_SETTINGS
+                         ":1: the file must return a table, such as { exact_numbers = true }");
+    for (lua_pushnil(L); lua_next(L, -2) != 0; lua_pop(L, 1)) {
+        const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "?";
+        size_t i = 0;
+        while (i < SCRIPT_APP_SETTING_COUNT && strcmp(name, SETTINGS[i].name) != 0)
+            i++;
+        if (i == SCRIPT_APP_SETTING_COUNT || !lua_isboolean(L, -1))
+            script_app_raise(L,
+                             SCRIPT_APP_SETTINGS
+                             ":1: cannot set '%.60s': the settings are exact_numbers, "
+                             "lists_keep_nulls and explicit_ranges, each true or false",
+                             name);
+        app->settings[i] = lua_toboolean(L, -1) ? SCRIPT_APP_ON : SCRIPT_APP_OFF;
+        version = SETTINGS[i].version > version ? SETTINGS[i].version : version;
+    }
+    lua_pop(L, 1);
+    return version;
+}
+
+/* ---- The item in a revision ---- */
+
+static struct value *item_in(const struct value *files)
+{
+    for (size_t i = 0; files != NULL && files->kind == VALUE_LIST && i < files->count; i++)
+        if (bytes_equal(value_get_bytes(&files->items[i], "name", BYTES("")),
+                        BYTES(SCRIPT_APP_SETTINGS)))
+            return &files->items[i];
+    return NULL;
+}
+
+bool script_app_is_strict(const struct value *files)
+{
+    return value_get_bool(item_in(files), "is_strict", false);
+}
+
+bool script_app_settings_are_lenient(const struct value *files, uint32_t cluster_version)
+{
+    return files != NULL && cluster_version >= SCRIPT_APP_VERSION_LIBRARY &&
+           !script_app_is_strict(files);
+}
+
+/* Loads the item as an app of one file. NULL is allowed, and leaves `ret` as it is. */
+static err_t read_item(const struct value *item, const struct script_app_limits *limits,
+                       enum script_app_choice ret[SCRIPT_APP_SETTING_COUNT], struct err *e)
+{
+    if (item == NULL)
+        return ERR_OK;
+    struct value *list = value_new(VALUE_LIST);
+    struct script_app_files *files = NULL;
+    struct script_app *app = NULL;
+    value_put_copy(value_add(list), item);
+    err_t rc = script_app_files_new(list, &files, e);
+    if (rc == ERR_OK)
+        rc = script_app_open_checked(files, limits, &app, e);
+    if (rc == ERR_OK)
+        memcpy(ret, app->settings, sizeof app->settings);
+    script_app_close(app);
+    script_app_files_release(files);
+    value_free(list);
+    return rc;
+}
+
+static void write_item(struct value *files, struct bytes fields, bool is_strict)
+{
+    struct value *old = item_in(files), *item = value_new(VALUE_MAP);
+    const struct value *source =
+        value_get(old, value_get_bool(old, "is_generated", false) ? "source" : "text");
+    char *text = must_format("-- The settings that the namespace has stored.\nreturn {\n%.*s}\n",
+                             (int)fields.len, fields.len > 0 ? (const char *)fields.data : "");
+    value_set_text(item, "name", SCRIPT_APP_SETTINGS);
+    value_set_text(item, "text", text);
+    value_set_bool(item, "is_generated", true);
+    value_set_bool(item, "is_strict", is_strict);
+    if (source != NULL)
+        value_put_copy(value_set(item, "source"), source);
+    value_put_copy(old != NULL ? old : value_add(files), item);
+    value_free(item);
+    free(text);
+}
+
+err_t script_app_settings_store(struct value *files, const struct script_app_change *change,
+                                const struct script_app_limits *limits, struct buf *kept,
+                                struct err *e)
+{
+    enum script_app_choice named[SCRIPT_APP_SETTING_COUNT] = { 0 },
+                           stored[SCRIPT_APP_SETTING_COUNT] = { 0 };
+    if (files->kind != VALUE_LIST || change->cluster_version < SCRIPT_APP_VERSION_LIBRARY)
+        return ERR_OK;
+    err_t rc = read_item(item_in(files), limits, named, e);
+    if (rc == ERR_OK)
+        rc = read_item(item_in(change->before), limits, stored, e);
+    if (rc != ERR_OK)
+        return rc;
+    struct buf fields = { 0 };
+    for (size_t i = 0; i < SCRIPT_APP_SETTING_COUNT; i++) {
+        if (change->is_push && change->is_first && change->cluster_version >= SETTINGS[i].version)
+            stored[i] = SCRIPT_APP_ON;
+        enum script_app_choice choice = named[i] != SCRIPT_APP_UNSET ? named[i] : stored[i];
+        if (choice != SCRIPT_APP_UNSET)
+            must_printf(&fields, "  %s = %s,\n", SETTINGS[i].name,
+                        choice == SCRIPT_APP_ON ? "true" : "false");
+        if (kept != NULL && named[i] == SCRIPT_APP_UNSET && choice == SCRIPT_APP_OFF)
+            must_printf(kept, "%s%s = false", kept->len > 0 ? ", " : "", SETTINGS[i].name);
+    }
+    if (fields.len > 0 || change->is_push)
+        write_item(files, buf_bytes(&fields), change->is_push || script_app_is_strict(files));
+    buf_free(&fields);
+    return ERR_OK;
+}
