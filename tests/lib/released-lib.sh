@@ -16,25 +16,21 @@ trap 'rm -rf "$tmp"' EXIT
 skip() { echo "SKIP: $*" && exit 77; }
 need_release() { has_release "$1" || skip "release $1 is not in this clone's history"; }
 
-# essence FILE: filters its text. A page keeps only its code blocks, and a test loses what depends on the folders in tests/.
+# essence FILE: filters its text. A page keeps only its code blocks.
 essence() {
     case $1 in
     *.md) awk '/^ *```/ { in_block = !in_block } in_block' ;;
-    *) sed -E '/^ *# shellcheck /d; s#/\.\.##g; s#(tests|0"\))/[a-z]+/#\1/#g' ;;
+    *) cat ;;
     esac
 }
 
-# changed PATH...: prints the files of the last release that are different today, or gone. A test that has only moved
-# is not different, nor is a page whose prose has changed.
+# changed PATH...: prints the files of the last release that are different today, or gone. A page whose prose has changed
+# is not different.
 changed() {
-    local commit file today
+    local commit file
     commit=$(commit_of "$last")
     git diff --name-only --no-renames --diff-filter=a "$commit" -- "$@" | while read -r file; do
-        for today in "$file" tests/*/"${file#tests/}"; do
-            [ -f "$today" ] || continue
-            cmp -s <(git show "$commit:$file" | essence "$file") <(essence "$file" <"$today") && continue 2
-        done
-        echo "$file"
+        [ -f "$file" ] && cmp -s <(git show "$commit:$file" | essence "$file") <(essence "$file" <"$file") || echo "$file"
     done
 }
 
@@ -60,6 +56,5 @@ unpack() {
         find "${product[@]/#/$dir/}" -type f ! -name README.md -delete 2>/dev/null # specs run a README's examples
         tar -c --exclude README.md "${product[@]}" | tar -x -C "$dir" || die "no copy of today's scripts"
     fi
-    install -D tests/lib/has_words.lua "$dir/tests/has_words.lua"
     amend "$1"
 }

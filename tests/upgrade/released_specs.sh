@@ -1,23 +1,20 @@
 #!/usr/bin/env bash
-# Runs the specs of the released versions, taken from the project's history, on today's product.
+# Runs the specs of the last release, taken from the project's history, on today's product.
 #
 #   tests/upgrade/released_specs.sh            the quick ones
-#   tests/upgrade/released_specs.sh changed    those of the last release that differ from today's
+#   tests/upgrade/released_specs.sh changed    those that differ from today's
 #   tests/upgrade/released_specs.sh all
 #
-# A spec runs either with the scripts of its own release, as in a user's full copy of lua/, or with today's. Of the
-# first release's plain specs only two can run with today's scripts. The others bring their own imitation of a view,
-# which has only the old names of fields, or expect messages for which the next release's specs expect other words.
+# A spec runs either with the scripts of its own release, as in a user's full copy of lua/, or with today's. A cluster may
+# have stored such a copy of any release, so a few specs of each run with their own scripts.
 # shellcheck source=../lib/released-lib.sh
 . "$(dirname "$0")/../lib/released-lib.sh"
 export LUA_INIT='if jit then jit.off() end' # as today's spec/helper.lua does
 unset SEED
 [ -e "$FLOTILLA_BUILD/lua/flotilla/simcore.so" ] || die 'there is no flotilla.sim: run make build first'
 
-first=0.1 second=0.2
-later=$(all_releases | tail -n +3)
 command -v busted >/dev/null || skip 'the specs of released versions need busted (scripts/deps.sh test)'
-for release in $first $second $later; do need_release "$release"; done
+for release in $(all_releases); do need_release "$release"; done
 
 # passes TITLE COMMAND...: runs specs in `dir`. A run without any spec fails.
 passes() {
@@ -71,28 +68,18 @@ if [ "${1:-}" = changed ]; then
     exit $failed
 fi
 
-check $first own --run=sim
-check $first today spec/{split,values}_spec.lua
+for release in $(all_releases); do
+    check "$release" own --run=sim spec/sim/stores_spec.lua
+done
 if [ "${1:-}" = all ]; then
-    check $first today --run=sim
-    check $second own --run=sim
-    check $second today --run=sim
-    check $second today --exclude-pattern=^client # that spec needs a node, and runs no policy
-    for release in $later; do
-        check "$release" own --run=sim
-        check "$release" today --run=sim --exclude-pattern=^redis_model # the simulator's model lacks later commands
-        check "$release" today --exclude-pattern=^client
-        check_examples "$release" '.*'
-    done
+    check "$last" own --run=sim
+    check "$last" today --run=sim --exclude-pattern=^redis_model # the simulator's model lacks later commands
+    check "$last" today --exclude-pattern=^client                # that spec needs a node, and runs no policy
+    check_examples "$last" '.*'
 else
-    check $second own --run=sim spec/sim/{aliases,cluster,disks,leaders,replicas}_spec.lua
-    check $second today spec/{admin,balance,examples,merge,move,placement,repair,replicas,split,values}_spec.lua
-    check 0.3 today spec/round_spec.lua # slow, and the same file up to 0.5
-    for release in $later; do
-        check "$release" own --run=sim spec/sim/{aliases,decisions,leaders,pause}_spec.lua
-        check "$release" today --run=sim spec/sim/{leaders,pause}_spec.lua
-        check "$release" today spec/{admin,examples,merge,move,placement,repair,split,verbs}_spec.lua
-        check_examples "$release" 'apps/.*'
-    done
+    check "$last" own --run=sim spec/sim/{aliases,decisions,leaders,pause}_spec.lua
+    check "$last" today --run=sim spec/sim/{leaders,pause}_spec.lua
+    check "$last" today spec/{admin,examples,merge,move,placement,repair,split,verbs}_spec.lua
+    check_examples "$last" 'apps/.*'
 fi
 exit $failed

@@ -3,7 +3,7 @@
 # released_differences.txt has the differences that are allowed.
 #
 #   tests/upgrade/released_tests.sh            the tests and specs whose files have changed since; the others run anyway
-#   tests/upgrade/released_tests.sh TEST...    these, by their paths in that release, such as tests/http.sh
+#   tests/upgrade/released_tests.sh TEST...    these, by their paths in that release, such as tests/clients/http.sh
 # shellcheck source=../lib/released-lib.sh
 . "$(dirname "$0")/../lib/released-lib.sh"
 need_release "$last"
@@ -14,32 +14,34 @@ export FLOTILLA_ASSERTION_LIBRARY=$FLOTILLA_BUILD/lib/libflotilla_assertion.so
 # times, leaders and random commands could fail by chance, so they run only if you name them.
 tests=(
     # Commands
-    tests/{apps,jobs,key_parts,own_verb,policy_check,policy_folder,policy_push,ranges,snapshots,tables,timers,tracing,txn_cli}.sh
-    'tests/assertions.sh tests/assertions_proxy.lua'
-    tests/{backup_follow,standby_users}.sh' tests/follow-lib.sh'
-    tests/backup_paused.sh
-    'tests/backup_repository.sh tests/repository-lib.sh'
-    'tests/cli_test.sh config/dev.lua config/node.lua'
-    'tests/console_test.sh tests/console*.exp'
-    'tests/preview.sh spec/sim/made_up_capture.lua'
+    tests/apps/{apps,tables,timers,tracing}.sh
+    tests/clients/{key_parts,ranges,snapshots,txn_cli}.sh
+    tests/policy/{jobs,own_verb,policy_check,policy_folder,policy_push}.sh
+    'tests/modes/assertions.sh tests/modes/assertions_proxy.lua'
+    tests/backup/{backup_follow,standby_users}.sh' tests/lib/follow-lib.sh'
+    tests/backup/backup_paused.sh
+    'tests/backup/backup_repository.sh tests/lib/repository-lib.sh'
+    'tests/clients/cli_test.sh config/dev.lua config/node.lua'
+    'tests/clients/console_test.sh tests/clients/console*.exp'
+    'tests/policy/preview.sh spec/sim/made_up_capture.lua'
     # Certificates
-    tests/join_token.sh
+    tests/security/join_token.sh
     # Clients
     spec/client_spec.lua
-    'tests/call.sh tests/call'
-    'tests/python.sh client/python/tests docs/reference/python-client.md'
+    'tests/apps/call.sh tests/call'
+    'tests/clients/python.sh client/python/tests docs/reference/python-client.md'
     # HTTP
-    tests/http.sh
-    'tests/http_data.sh docs/reference/http.md'
+    tests/clients/http.sh
+    'tests/clients/http_data.sh docs/reference/http.md'
     # Redis
     tests/redis/{functions,namespace}.sh
     # Examples and guides
-    'tests/applications.sh examples/python'
-    'tests/app_tutorial.sh docs/guides/procedures.md README.md'
-    'tests/policy_tutorial.sh docs/guides/placement.md README.md'
+    'tests/apps/applications.sh examples/python'
+    'tests/guides/app_tutorial.sh docs/guides/procedures.md README.md'
+    'tests/guides/policy_tutorial.sh docs/guides/placement.md README.md'
     'tests/redis/tutorial.sh docs/guides/job-queue.md README.md'
-    'tests/tables_tutorial.sh docs/guides/tables.md'
-    'tests/txn_tutorial.sh docs/guides/transactions.md'
+    'tests/guides/tables_tutorial.sh docs/guides/tables.md'
+    'tests/guides/txn_tutorial.sh docs/guides/transactions.md'
 )
 
 # check own|today TEST: runs it once, with the release's own clients or with today's.
@@ -63,7 +65,7 @@ if [ $# = 0 ]; then
         read -ra files <<<"$entry"
         if [ -n "$(changed "${files[@]}")" ]; then check today "${files[0]}"; else echo "${files[0]} is the same today"; fi
     done
-    check own tests/call.sh # programs in C, Lua and Python that get only a new libflotilla
+    check own tests/apps/call.sh # programs in C, Lua and Python that get only a new libflotilla
     tests/upgrade/released_specs.sh changed || [ $? = 77 ] || failed=1
 fi
 [ $failed = 0 ] || die "what worked with $last has changed: mend the product, or see tests/upgrade/released_differences.txt"
