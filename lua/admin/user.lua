@@ -65,16 +65,47 @@ local function import(arguments, host)
   return result
 end
 
+--- Runs `user create`. The first user closes the cluster, so the caller is told the ways in.
+---@param cli kv.Cli
+---@param given table
+local function create(cli, given)
+  local made = cli.call('user.create', given)
+  cli.show_answer('user.create', made)
+  if made.rights ~= 'admin' then return end
+  cli.note(('From now on every client authenticates, also on this machine: use --certs DIR, or set FLOTILLA_CERTS.\n'
+    .. 'On a store, flotilla cert user %s makes such a directory, and root can always use flotilla console.\n'):format(given.name))
+end
+
+--- Runs `user remove`. Then waits, as `cert revoke` does, so that a certificate that is made afterwards is accepted.
+---@param cli kv.Cli
+---@param given table
+local function remove(cli, given)
+  cli.run('user.remove', given)
+  cli.sleep(2000)
+end
+
+--- Runs `cluster open`.
+---@param cli kv.Cli
+---@param given table
+---@return integer? exit_code
+local function open(cli, given)
+  if not given.yes then
+    cli.note(('All users at %s will be deleted, and every client may then do everything. Type "open" to go on: '):format(cli.endpoint))
+    if cli.read_line() ~= 'open' then cli.fail(cli.NO, '"open" was not typed. Nothing was done; --yes opens without asking') end
+  end
+  return cli.run 'cluster.open'
+end
+
 ---@type kv.Verb[]
 return {
   {
     name = 'user.create', doc = 'Makes a user. The first one becomes the administrator.', example = 'user.create name=anna',
     args = { user },
     command = {
-      summary = 'create a user, who has no rights yet',
+      summary = 'create a user, who has no rights yet', run = create,
       detail = [[
 NAME is the name in the user's certificate (flotilla cert user). The first user becomes the administrator, and from
-then on every node checks what its clients may do. If you have a certificate, create yourself first.
+then on every client authenticates, also over loopback. If you have a certificate, create yourself first.
 ]],
       examples = { 'flotilla user create anna', 'flotilla --certs anna user create shop' },
     },
@@ -88,8 +119,22 @@ then on every node checks what its clients may do. If you have a certificate, cr
   {
     name = 'user.remove', doc = 'Removes a user.', example = 'user.remove name=anna', args = { user },
     command = {
-      summary = 'remove a user, whose certificate and password are then refused',
-      detail = 'If the last user is removed, every certificate has full access again.\n',
+      summary = 'remove a user, whose certificate and password are then refused', run = remove,
+      detail = [[
+Also revokes the certificates with this name that were made until now, so a later user of that name needs a new one.
+You cannot remove yourself, or the last administrator. flotilla cluster open turns access control off.
+]],
+    },
+  },
+  {
+    name = 'cluster.open', doc = 'Deletes all users, without asking. Every client may then do everything.',
+    command = {
+      summary = 'turn access control off, and delete all users', options = { { name = 'yes', doc = 'do not ask' } }, run = open,
+      detail = [[
+Afterwards every certificate that is not revoked has full access, those of the deleted users too. So has every program
+that connects over loopback. Passwords no longer work.
+]],
+      examples = { 'flotilla cluster open' },
     },
   },
   {

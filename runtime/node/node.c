@@ -703,6 +703,13 @@ static err_t open_all(struct node *n, enum node_exit *code, struct err *e)
     return ERR_OK;
 }
 
+static void apply_rights(const struct node *n)
+{
+    node_revoked_apply(n);
+    if (n->parts->redis != NULL)
+        node_redis_check_rights(n->parts->redis);
+}
+
 /* `attempts`: how often the start is repeated if it meets damage, which the next one salvages. */
 static err_t try_open(const struct node_options *options, unsigned attempts, struct node **ret,
                       enum node_exit *exit_code, struct err *e)
@@ -711,7 +718,7 @@ static err_t try_open(const struct node_options *options, unsigned attempts, str
                                              .store_failed = store_failed,
                                              .stop_gracefully = node_stop_gracefully,
                                              .change_option = change_option,
-                                             .revocations_changed = node_revoked_apply,
+                                             .revocations_changed = apply_rights,
                                              .pending_writes = node_pending_writes,
                                              .failing_timers = failing_timers,
                                              .connections_of = connections_of };

@@ -220,29 +220,57 @@ bool tls_trusts_only(const struct tls *tls, struct bytes authorities)
     return only;
 }
 
+/* Returns true if the subject of the certificate has a field of this kind and text. */
+static bool has_in_subject(X509 *certificate, int kind, const char *wanted)
+{
+    const X509_NAME *subject = X509_get_subject_name(certificate);
+    bool found = false;
+    for (int at = -1; !found && (at = X509_NAME_get_index_by_NID(subject, kind, at)) >= 0;) {
+        unsigned char *text = NULL;
+        int len =
+            ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+        found = len >= 0 && bytes_equal(bytes_from(text, (size_t)len), BYTES(wanted));
+        OPENSSL_free(text);
+    }
+    ERR_clear_error();
+    return found;
+}
+
+bool tls_is_made_by_flotilla(X509 *certificate)
+{
+    return X509_get_key_usage(certificate) == KU_DIGITAL_SIGNATURE &&
+           has_in_subject(certificate, NID_organizationName, "Flotilla");
+}
+
+/* Returns true if `name` is an item of a list whose items are separated by any of these characters. */
+static bool is_listed(struct bytes list, const char *separators, const char *name)
+{
+    for (size_t from = 0, to = 0; from < list.len; from = ++to) {
+        while (to < list.len && strchr(separators, list.data[to]) == NULL)
+            to++;
+        if (bytes_equal(bytes_from(list.data + from, to - from), BYTES(name)))
+            return true;
+    }
+    return false;
+}
+
 bool tls_is_node(const struct tls *tls, X509 *certificate)
 {
     char name[65];
+    if (!is_for_servers(certificate))
+        return false;
     if (tls->node_names[0] == '\0')
-        return is_for_servers(certificate);
+        return tls_is_made_by_flotilla(certificate);
     tls_common_name(certificate, name, sizeof name);
-    return is_for_servers(certificate) && name_list_matches(tls->node_names, name);
+    return name_list_matches(tls->node_names, name) &&
+           (is_listed(BYTES(tls->node_names), ", ", name) || tls_is_made_by_flotilla(certificate) ||
+            !is_listed(buf_bytes(&tls->users), " ", name));
 }
 
 bool tls_is_gateway(const struct tls *tls, X509 *certificate)
 {
-    const X509_NAME *subject = X509_get_subject_name(certificate);
-    const int unit = NID_organizationalUnitName;
-    bool found = false;
-    for (int at = -1; !found && (at = X509_NAME_get_index_by_NID(subject, unit, at)) >= 0;) {
-        unsigned char *text = NULL;
-        int len =
-            ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
-        found = len >= 0 && bytes_equal(bytes_from(text, (size_t)len), BYTES(TLS_GATEWAY_UNIT));
-        OPENSSL_free(text);
-    }
-    ERR_clear_error();
-    return found && tls_is_node(tls, certificate);
+    return has_in_subject(certificate, NID_organizationalUnitName, TLS_GATEWAY_UNIT) &&
+           tls_is_node(tls, certificate);
 }
 
 void tls_common_name(X509 *certificate, char *ret, size_t size)
@@ -437,6 +465,12 @@ err_t tls_credentials_check(const struct tls *tls, const struct tls_credentials 
                        "serverAuth and clientAuth, and its authority must allow them: make one "
                        "with flotilla cert node",
                        tls->paths[0], c->is_for_servers ? "clients" : "servers");
+    if (tls->node_names[0] == '\0' && !tls_is_made_by_flotilla(own))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "%s: Flotilla has not made this certificate, so it cannot tell those of "
+                       "nodes from those of users: on all nodes, set tls.node_names to the common "
+                       "names of all stores and gateways, such as '%s, ...'",
+                       tls->paths[0], name);
     if (c->expiry.at < tls_wall_seconds(tls->env))
         return err_set(e, ERR_UNAVAILABLE,
                        "%s: this certificate has expired: check the clock of this machine, or make "

@@ -26,10 +26,11 @@ static int64_t seconds_of(const ASN1_TIME *time)
     return time != NULL && ASN1_TIME_to_tm(time, &tm) == 1 ? timegm(&tm) : 0;
 }
 
-/* A certificate is valid from TLS_CLOCK_DIFFERENCE seconds before it is made. */
-static int64_t time_made(const X509 *certificate)
+/* Flotilla's certificates are valid from TLS_CLOCK_DIFFERENCE seconds before they are made. Others do not tell. */
+static int64_t time_made(X509 *certificate)
 {
-    return seconds_of(X509_get0_notBefore(certificate)) + TLS_CLOCK_DIFFERENCE;
+    return seconds_of(X509_get0_notBefore(certificate)) +
+           (tls_is_made_by_flotilla(certificate) ? TLS_CLOCK_DIFFERENCE : 0);
 }
 
 /* ---- Checking a certificate ---- */
@@ -108,7 +109,7 @@ bool tls_peer_has_shown(const struct tls *tls, const char *address, const char *
 
 int64_t tls_certificate_made(const struct tls *tls, const char *address)
 {
-    const X509 *certificate =
+    X509 *certificate =
         address != NULL ? tls_streams_find_certificate(tls, address) : own_certificate(tls);
     return certificate != NULL ? time_made(certificate) : 0;
 }

@@ -50,6 +50,7 @@ struct tls_stream {
     const struct env_stream_ops *ops; /* NULL: not started */
     void *user;
     enum { UNKNOWN, PLAIN, HANDSHAKE, OPEN } state;
+    bool was_node; /* env_stream_peer() has said that the peer is a node */
     SSL *ssl;
     struct buf out;   /* encrypted, and not written to the stream below yet */
     struct buf held;  /* received earlier, and not delivered or decrypted yet */
@@ -409,7 +410,11 @@ static void end_if_refused(struct tls_stream *s)
 {
     struct tls *tls = s->tls;
     struct env_peer peer;
-    if (!is_refused_now(s, tls->refusal))
+    if (s->was_node && !tls_is_node(tls, SSL_get0_peer_certificate(s->ssl)))
+        snprintf(tls->refusal, sizeof tls->refusal,
+                 "a user has the name in its certificate now: if it is a node, list its whole name "
+                 "in tls.node_names");
+    else if (!is_refused_now(s, tls->refusal))
         return;
     env_stream_peer(s->under, &peer);
     logger_warn(tls->log, "an open connection was ended", logger_text("peer", peer.address),
@@ -852,6 +857,7 @@ void tls_stream_peer(struct env_stream *base, struct env_peer *ret)
     ret->has_certificate = certificate != NULL;
     ret->is_stranger = certificate == NULL;
     ret->is_node = certificate != NULL && tls_is_node(s->tls, certificate);
+    s->was_node = s->was_node || ret->is_node;
     ret->is_gateway = certificate != NULL && tls_is_gateway(s->tls, certificate);
     if (certificate != NULL)
         tls_common_name(certificate, ret->name, sizeof ret->name);

@@ -33,9 +33,20 @@ void tls_release(struct tls *tls)
     free(tls->directory);
     free(tls->address);
     free(tls->node_names);
+    buf_free(&tls->users);
     free(tls->room);
     BIO_meth_free(tls->bio);
     free(tls);
+}
+
+void tls_set_users(struct tls *tls, struct bytes names)
+{
+    if (bytes_equal(names, buf_bytes(&tls->users)))
+        return;
+    buf_clear(&tls->users);
+    must_append(&tls->users, names);
+    if (strchr(tls->node_names, '*') != NULL)
+        tls_streams_end_refused(tls);
 }
 
 /* ---- Listeners ---- */

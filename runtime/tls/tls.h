@@ -8,7 +8,8 @@
  * One authority signs the certificates of a cluster. It signs nothing else, so its signature proves membership. A
  * certificate therefore need not name its host, and a node may move to another host.
  *
- *   a node      has the extended key usage serverAuth, and one of tls_config.node_names if these are set
+ *   a node      has the extended key usage serverAuth, and one of tls_config.node_names if these are set. Other tools
+ *               also give that usage to users, so their certificates need node_names, where a * matches no user
  *   a gateway   is a node whose subject has the organizational unit TLS_GATEWAY_UNIT
  *   a user      has any other certificate
  *
@@ -36,7 +37,8 @@ struct tls_config {
     const char *key;
     const char *authority; /* one or more certificates: roots, or intermediate ones */
     /* The common names of nodes (base/name_list.h). If they are set, an authority in the file `authority` that has
-     * signed another one there is not trusted itself. NULL or "": nodes may have any name. */
+     * signed another one there is not trusted itself. NULL or "": nodes may have any name, but Flotilla must have
+     * made their certificates. */
     const char *node_names;
     /* Also connects to servers that do not encrypt, so that the nodes of a running cluster can begin to encrypt one
      * after the other. */
@@ -106,6 +108,9 @@ void tls_own_serial(const struct tls *tls, char ret[41]);
 /* Returns true if the peer at `address` (as in struct env_peer) has shown the certificate with this serial number, on a
  * connection that is still open. */
 bool tls_peer_has_shown(const struct tls *tls, const char *address, const char *serial);
+/* Sets the names of the users, separated by spaces. Ends the connections of peers that are no longer nodes for that
+ * reason. */
+void tls_set_users(struct tls *tls, struct bytes names);
 /* Returns when the certificate was made that this peer has shown, as tls_revocation.until counts it. `address` NULL:
  * this node's own certificate. 0: there is no such certificate. */
 int64_t tls_certificate_made(const struct tls *tls, const char *address);

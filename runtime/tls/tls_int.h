@@ -42,7 +42,8 @@ struct tls {
     struct logger *log;
     char *paths[3]; /* certificate, key, authority */
     bool allow_plain;
-    char *node_names;                /* "": any */
+    char *node_names;                /* "": only certificates that Flotilla has made are nodes' */
+    struct buf users;                /* of tls_set_users() */
     uint64_t foreign_peers;          /* for tls_foreign_peers() */
     struct tls_directory *directory; /* NULL: the files are the administrator's */
     char *address;                   /* this node's address, for certificates that it makes */
@@ -112,9 +113,10 @@ int tls_no_passphrase(char *out, int size, int writes, void *user);
 /* True if the CA file has an authority with the same name and key as `authority`. Always true if no authority in that
  * file has signed this node's own certificate: a wrong file may have been installed, which must not end connections. */
 bool tls_has_authority(const struct tls_credentials *c, X509 *authority);
-/* True if a certificate belongs to a node: its extended key usage includes serverAuth, and tls->node_names
- * allow its name. A certificate without an extended key usage counts as a user's, although OpenSSL would accept it for
- * a server: many tools make such certificates for users. */
+/* True if a certificate has the organization and the key usage of those that Flotilla makes (certificate.h). */
+bool tls_is_made_by_flotilla(X509 *certificate);
+/* True if a certificate belongs to a node, by the rules in tls.h. A certificate without an extended key usage counts as
+ * a user's, although OpenSSL would accept it for a server: many tools make such certificates for users. */
 bool tls_is_node(const struct tls *tls, X509 *certificate);
 /* True if a certificate belongs to a gateway. tls_is_node() is true for it too. */
 bool tls_is_gateway(const struct tls *tls, X509 *certificate);

@@ -842,6 +842,7 @@ struct sim_cluster *sim_cluster_new(const struct sim_cluster_config *config)
     prng_seed(&c->prng, config->seed);
     promises_init(&c->promises);
     c->base_world = sim_world_new(config->seed, NULL);
+    sim_world_trust_peers(c->base_world);
     sim_world_trace(c->base_world, config->events);
     for (unsigned i = 0; i < machine_count(c); i = next_node(c, i))
         machine_new(c, i);

@@ -102,6 +102,11 @@ void sim_world_set_host(struct sim_world *world, const char *host)
     world->host = host;
 }
 
+void sim_world_trust_peers(struct sim_world *world)
+{
+    world->sim->trusts_peers = true;
+}
+
 void sim_world_cut_link(struct sim_world *from, struct sim_world *to, bool cut)
 {
     sim_record_event(from->sim, from, cut ? "cut" : "heal", to->id, 0, 0);
@@ -259,7 +264,7 @@ static void syn_arrives(struct sim_event *event)
         return;
     }
     struct env_peer client_sees = { .has_credentials = c->is_unix, .uid = 1000, .pid = server->id };
-    struct env_peer server_sees = { .has_credentials = c->is_unix,
+    struct env_peer server_sees = { .has_credentials = c->is_unix || sim->trusts_peers,
                                     .uid = 1000,
                                     .pid = c->world->id };
     snprintf(client_sees.address, sizeof client_sees.address, "%s", c->address);

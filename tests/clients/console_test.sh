@@ -239,9 +239,9 @@ for user in anna bob; do run 0 "$f" --certs "$tmp/anna" user create $user; done
 run 0 "$f" --certs "$tmp/anna" user grant bob operate
 until_does "$f" --certs "$tmp/bob" console --eval 1
 run 1 "$f" --certs "$tmp/bob" console --eval "use 'app':scan { from = 'a', to = 'b' }"
-until_says $'txn.read from=a limit=1000 namespace=app to=b\t' "$f" audit list -o raw
+until_says $'txn.read from=a limit=1000 namespace=app to=b\t' "$f" --certs "$tmp/anna" audit list -o raw
 run 1 "$f" --certs "$tmp/bob" console --eval "use 'app':watch { from = 'a', previous = true }"
-until_says $'watch.poll from=a namespace=app previous=true wait_ms=0\t' "$f" audit list -o raw
+until_says $'watch.poll from=a namespace=app previous=true wait_ms=0\t' "$f" --certs "$tmp/anna" audit list -o raw
 node_stop || failed 'the node did not stop cleanly'
 
 case_of 'the rows of a transaction take little memory, and a bound may be false'

@@ -6,7 +6,7 @@ client=''
 clean_up() { [ -z "$client" ] || kill "$client"; }
 
 "$f" cert authority "$tmp/ca" >/dev/null
-"$f" cert node "$tmp/ca" "$tmp/node" >/dev/null
+"$f" cert node "$tmp/ca" "$tmp/node" --hosts 127.0.0.1 >/dev/null
 "$f" cert node "$tmp/ca" "$tmp/gateway" --gateway >/dev/null
 for user in anna other; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/null; done
 export FLOTILLA_CERTS=$tmp/anna REDISCLI_AUTH=a-long-password
@@ -42,7 +42,8 @@ http=$(sed -n 's/^ready.*http on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$tmp/1.ready")
 [ -n "$http" ] || die 'the store does not say where it serves HTTP'
 slow_users() {
     "${redis[@]}" eval 'while true do end' 0 >/dev/null # ends with its budget
-    curl --noproxy '*' -sS --max-time 60 "http://$http/api/cluster" | jq -r '.slow[] | select(.procedure == ".redis") | .user'
+    curl --noproxy '*' -sS --max-time 60 --cacert "$tmp/ca/ca.crt" --cert "$tmp/anna/user.crt" --key "$tmp/anna/user.key" \
+        "https://$http/api/cluster" | jq -r '.slow[] | select(.procedure == ".redis") | .user'
 }
 until_says shop slow_users
 

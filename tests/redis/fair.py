@@ -33,12 +33,16 @@ def context_of(user: str) -> ssl.SSLContext:
     return context
 
 
-def connect(user: str = '') -> Connection:
-    """Without a user it has no TLS, and all rights. It is closed after the test."""
+def log_in(user: str) -> Connection:
     c = Connection(PORT)
-    if user:
-        c.socket = context_of(user).wrap_socket(c.socket)
-        c.input = c.socket.makefile('rb')
+    c.socket = context_of(user).wrap_socket(c.socket)
+    c.input = c.socket.makefile('rb')
+    return c
+
+
+def connect(user: str = 'root') -> Connection:
+    """The connection is closed after the test."""
+    c = log_in(user)
     opened.append(c)
     return c
 
@@ -266,7 +270,7 @@ def test_the_last_filter_of_a_name_counts() -> None:
     assert ask(observer, 'CLIENT', 'KILL', *filters) == b'1'
 
 
-observer = Connection(PORT)
+observer = log_in('root')
 until(lambda: connect('shop').call('SET', 'a', 0).kind == '+')
 for test_name, test in list(globals().items()):
     if test_name.startswith('test_') and (len(sys.argv) == 4 or test_name in sys.argv[4:]):

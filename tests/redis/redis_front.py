@@ -37,10 +37,13 @@ def encode(*words: object) -> bytes:
 class Client:
     """Replies are texts, numbers, None and lists. An error keeps its "-", and a push its ">"."""
 
+    default_user = ""  # none, and no TLS, until there are users
+
     def __init__(
         self, node: int = 1, host: str = "127.0.0.1", tls: bool = False, user: str = ""
     ) -> None:
         self.socket = socket.create_connection((host, port_of(node)), timeout=60)
+        user = user if tls or user else self.default_user
         if tls or user:
             context = ssl.create_default_context(cafile=FOLDER / "ca/ca.crt")
             context.check_hostname = False
@@ -475,7 +478,9 @@ def test_the_number_of_clients_has_a_limit() -> None:
 def test_other_machines_need_tls_and_rights() -> None:
     has(Client(host=OTHER_MACHINE)("PING"), "-DENIED")
     has(Client(host=OTHER_MACHINE, tls=True)("GET a"), "-NOAUTH")
+    has(Client()("AUTH bob secret"), "only accepted over TLS")
     flotilla("user", "create", "anna")
+    Client.default_user = "anna"
     until(lambda: "user create bob" in str(Client(host=OTHER_MACHINE, user="bob")("GET a")))
     has(Client(host=OTHER_MACHINE, user="bob")("GET a"), "-NOAUTH Authentication required.")
     has(Client(host=OTHER_MACHINE, tls=True)("GET a"), "Send AUTH")
@@ -512,7 +517,6 @@ def test_other_machines_need_tls_and_rights() -> None:
     c("PSUBSCRIBE *")
     same(admin.pipeline("PUBLISH other x", "PUBLISH r:c y"), [0, 1])
     same(c.read()[3], "y")
-    has(Client()("AUTH bob secret"), "only accepted over TLS")
 
     eager = Client(host=OTHER_MACHINE, tls=True)
     same(eager.pipeline("HELLO 2 AUTH bob secret", "SET w:2 " + "x" * 200_000)[1], "OK")

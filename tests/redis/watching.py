@@ -35,8 +35,11 @@ def port_of(node: int) -> int:
 
 
 class Client(Connection):
+    default_user = ''  # none, and no TLS, until there are users
+
     def __init__(self, node: int = 1, user: str = '') -> None:
         super().__init__(port_of(node))
+        user = user or self.default_user
         if user:
             context = ssl.create_default_context(cafile=FOLDER / 'ca/ca.crt')
             context.check_hostname = False
@@ -377,6 +380,7 @@ def test_traefik_sees_a_route_that_is_added_later() -> None:
 
 
 def test_users_learn_only_of_keys_that_they_may_read() -> None:
+    Client.default_user = 'admin'
     for name in 'admin', 'reader', 'operator':
         flotilla('user', 'create', name)
     flotilla('user', 'grant', 'reader', 'read', '-n', 'one', '--prefix', 'mine:')

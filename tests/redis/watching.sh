@@ -26,8 +26,9 @@ python3 -B tests/redis/watching.py "$f" "$tmp" "$@" || failed 'see above'
 
 case_of 'the classes of events outlast all nodes'
 port() { sed -n 's/^ready.* redis on [^:]*:\([0-9]*\).*/\1/p' "$tmp/$1.ready"; }
-classes() { redis-cli -p "$(port "$1")" config get notify-keyspace-events | tail -1; }
-until_says OK redis-cli -p "$(port 2)" config set notify-keyspace-events xE
+redis() { redis-cli --tls --cacert "$tmp/ca/ca.crt" --cert "$tmp/admin/user.crt" --key "$tmp/admin/user.key" -p "$(port "$1")" "${@:2}"; }
+classes() { redis "$1" config get notify-keyspace-events | tail -1; }
+until_says OK redis 2 config set notify-keyspace-events xE
 for i in 1 2 3; do cluster_kill $i; done
 for i in 1 2 3; do cluster_start $i || die "node $i did not start again"; done
 until_does "$f" namespace create three --mode redis # the new PD leader has sent its own options

@@ -65,12 +65,13 @@ done <<'CASES'
 2 server ours.crt - is not for clients
 2 below root/user.crt - is not for clients
 2 shop ours.crt db* is not in tls.node_names
+2 db1 ours.crt - set tls.node_names
 1 db1 leaf.crt - no CA certificate found
 CASES
 run 2 as server status
 errs 'is not for clients'
 
-configure expired ours.crt '' "cluster = { join = '127.0.0.1:1' },"
+configure expired ours.crt expired "cluster = { join = '127.0.0.1:1' },"
 for what in init start; do
     run '1|2' timeout 20 "$f" $what --config "$tmp/node.lua"
     errs 'has expired'
@@ -78,7 +79,7 @@ done
 
 case_of 'a store without others is created with such a certificate, and serves the clients of its machine'
 for certificate in server expired; do
-    configure $certificate ours.crt
+    configure $certificate ours.crt $certificate
     run 0 "$f" init --config "$tmp/node.lua"
     errs 'other nodes refuse'
     node_start || die 'the node did not start'
@@ -90,9 +91,9 @@ configure anna ours.crt
 run 2 "$f" init --config "$tmp/node.lua"
 
 case_of 'an intermediate authority as ca_file'
-configure db1 ours.crt
+configure db1 ours.crt db1
 run 0 "$f" init --config "$tmp/node.lua"
-restart db1 ours.crt
+restart db1 ours.crt 'db*'
 until_does as anna user create anna
 run 4 as db2 status
 errs 'does not accept our certificate'
@@ -107,19 +108,40 @@ cp "$tmp"/anna/user.* "$tmp/server"
 kill -HUP "$pid"
 until_does grep 'level=error.*is not for servers' "$tmp/log"
 run 0 as anna kv get k
-restart db1 ours.crt
 
-case_of 'without node_names, a user with both usages counts as a node and raises an alert'
+case_of "a * in node_names matches no user, and no user gets a node's name"
+restart db1 ours.crt '*' "policy = { session_deadline_ms = '100s', session_instructions = 1000000000000 },"
+until_does as shop kv put k v
+"$f" --certs "$tmp/shop" console --eval "kv.put('begun', 'v') while true do status() end" 2>"$tmp/console.err" &
+console=$!
+until_does as anna kv get begun
 run 0 as anna user create shop
-until_says '"alerts":[]' http /api/cluster
-run 0 as shop kv put k v
-until_says 'The certificate of the user \"shop\" counts as a node' http /api/cluster
+wait $console
+until_does grep 'connection was ended.*a user has the name' "$tmp/log"
+run 3 as shop kv put k v
+errs 'user "shop" may not write'
+run 1 as anna user create db1
+errs 'a node of this cluster has the name'
+
+case_of 'node_names that list a user raise an alert'
+restart db1 ours.crt 'db1, shop'
+until_does as shop kv put k v
+until_says 'The certificate of the user "shop" counts as a node' as anna cluster alerts
 until_says 'flotilla_user_has_node_certificate 1' http /metrics
 until_does grep 'level=warn.*tls.node_names.*user=shop' "$tmp/log"
 
-case_of 'without node_names, a root in ca_file stays trusted, with a warning'
-restart db1 ours/user.crt
-run 0 as db2 status
+case_of 'without node_names, only flotilla cert node makes certificates of nodes'
+mkdir "$tmp/signer" && cp "$tmp/ours.crt" "$tmp/signer/ca.crt" && cp "$tmp/ours/user.key" "$tmp/signer/ca.key"
+run 0 "$f" cert node "$tmp/signer" "$tmp/made"
+mv "$tmp/made/node.crt" "$tmp/made/user.crt" && mv "$tmp/made/node.key" "$tmp/made/user.key"
+restart made ours/user.crt
+until_does as anna kv put k v
+run 3 as shop kv put k v
+errs 'user "shop" may not write'
+
+case_of 'and a root in ca_file stays trusted, with a warning'
+run 3 as db2 status
+errs 'there is no user "db2"'
 until_does grep 'level=warn.*an intermediate authority and its parent' "$tmp/log"
 
 case_of 'with node_names'
@@ -135,6 +157,16 @@ case_of 'a client with node names'
 FLOTILLA_NODE_NAMES='db*' run 0 as anna status
 FLOTILLA_NODE_NAMES=db2 run 4 as anna status
 errs 'not one of the node names "db2"'
+
+case_of "a removed user's certificate stays dead with any authority"
+run 0 as anna user remove shop
+run 0 as anna user create shop
+run 4 as shop status
+errs revoked
+run 0 as anna cert revoked
+says shop
+rm -r "$tmp/shop" && issue shop ours $both
+run 0 as shop status
 
 for algorithm in ed25519 ed448; do
     case_of "an authority with a key of $algorithm"

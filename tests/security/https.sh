@@ -77,82 +77,7 @@ case_of 'without users every certificate may do everything'
 row nobody        200    200   401     401  401 401   401   401
 row unknown       200    200   200     200  200 200   200   200
 row admin:guess   200    200   401     401  401 401   401   401
-
-case_of 'with users'
-for name in admin operator reader writer plain; do run 0 admin user create $name; done
-run 0 admin user grant operator operate
-run 0 admin user grant plain policy # this right does not allow the web page
-run 0 admin user grant reader read -n assertions
-run 0 admin user grant writer write -n assertions
-echo 'pass:word' >"$tmp/password"
-run 0 admin user password reader --file "$tmp/password"
-until_says 200 code_of reader:pass:word "$url/metrics"
-#                    health ready metrics page api query other post
-row nobody           200    200   401     401  401 401   401   401
-row unknown          200    200   403     403  403 403   403   403
-row plain            200    200   200     403  403 403   403   403
-row reader           200    200   200     403  403 200   403   403
-row reader:pass:word 200    200   200     403  403 200   403   403
-row reader:wrong     200    200   401     401  401 401   401   401
-row writer           200    200   200     403  403 200   403   200
-row operator         200    200   200     200  200 403   403   403
-row admin            200    200   200     200  200 200   200   200
-for expected in 'nobody 401' 'reader 403' 'operator 200'; do
-    run 0 code_of "${expected% *}" "$url/api/verbs/policy.decisions"
-    is "${expected#* }"
-done
-run 0 code_of admin "$url/" --user reader:pass:word # a password overrides a certificate
-is 403
-run 0 code_of admin "$url/" -H 'Authorization: Basic ???'
-is 401
-run 0 code_of nobody "$url/assertions?namespace=missing" # only users learn which namespaces exist
-is 401
-# HTTPS needs a login even over loopback, as TLS on the main port does.
-run 0 code_of nobody https://127.0.0.1:7780/metrics --insecure
-is 401
-
-case_of 'refusals say what to do'
-run 0 as nobody "$url/" -D -
-says 'WWW-Authenticate: Basic realm="Flotilla"'
-says 'flotilla user password'
-run 0 as reader "$url/"
-says 'flotilla user grant reader operate'
-run 0 as reader "$url/assertions" --json @"$tmp/a.json"
-says '"error":"PERMISSION_DENIED"'
-says 'flotilla user grant reader write -n assertions'
-run 0 as reader "$url/assertions?subject=s&namespace=assertions&namespace=other" -w '%{http_code}'
-says $'namespace is repeated: give it once"}\n400'
-
-case_of 'refusals are counted'
-denied() { as admin "$url/metrics" | awk '$1 == "flotilla_requests_denied_total" { print $2 }'; }
-before=$(admin console --eval "metrics('flotilla_requests_denied_total')[1].value")
-run 0 code_of nobody "$url/" # not counted: the 401 only asks for a password
-run 0 code_of reader "$url/"
-until_does eval '[ "$(denied)" = $((before + 1)) ]'
-
-case_of 'other sites cannot use the certificate or password of a browser'
-for path in /metrics /api/regions /assertions?subject=s; do
-    run 0 code_of admin "$url$path" -H 'Sec-Fetch-Site: same-site' -H 'Sec-Fetch-Mode: no-cors'
-    is 403
-done
-run 0 code_of admin "$url/" -H 'Sec-Fetch-Site: cross-site' -H 'Sec-Fetch-Mode: navigate' # a link
-is 200
-run 0 code_of admin "$url/assertions" --json @"$tmp/a.json" -H 'Sec-Fetch-Site: cross-site' -H 'Sec-Fetch-Mode: navigate'
-is 403
-run 0 code_of admin "$url/assertions" --json @"$tmp/a.json" -H 'Origin: https://stranger.example'
-is 403
-run 0 code_of admin "$url/" -H 'Host: stranger.example'
-is 403
-
-case_of 'plain HTTP is only for loopback'
-url=http://10.99.0.1:7780 row reader:pass:word 400 400 400 400 400 400 400 400
 url=http://127.0.0.1:7780 row nobody 200 200 200 200 200 200 200 200
-run 0 as nobody http://10.99.0.1:7780/healthz
-says 'use https://'
-
-case_of 'the log names a client that does not encrypt on the main port'
-run 3 "$f" kv get k
-until_says 'peer=10.99.0.1:' grep 'a hello was refused' "$tmp/1.log"
 
 case_of 'large requests and responses'
 head -c 60000 /dev/zero | tr '\0' x >"$tmp/payload"
@@ -216,6 +141,84 @@ is 200
 for fd in "${stalled[@]}"; do exec {fd}>&-; done
 echo "$buffers" >/proc/sys/net/ipv4/tcp_wmem
 until_says 200 code_of reader "$url/assertions?subject=s"
+
+case_of 'with users'
+for name in admin operator reader writer plain; do run 0 admin user create $name; done
+run 0 admin user grant operator operate
+run 0 admin user grant plain policy # this right does not allow the web page
+run 0 admin user grant reader read -n assertions
+run 0 admin user grant writer write -n assertions
+echo 'pass:word' >"$tmp/password"
+run 0 admin user password reader --file "$tmp/password"
+until_says 200 code_of reader:pass:word "$url/metrics"
+#                    health ready metrics page api query other post
+row nobody           200    200   401     401  401 401   401   401
+row unknown          200    200   403     403  403 403   403   403
+row plain            200    200   200     403  403 403   403   403
+row reader           200    200   200     403  403 200   403   403
+row reader:pass:word 200    200   200     403  403 200   403   403
+row reader:wrong     200    200   401     401  401 401   401   401
+row writer           200    200   200     403  403 200   403   200
+row operator         200    200   200     200  200 403   403   403
+row admin            200    200   200     200  200 200   200   200
+for expected in 'nobody 401' 'reader 403' 'operator 200'; do
+    run 0 code_of "${expected% *}" "$url/api/verbs/policy.decisions"
+    is "${expected#* }"
+done
+run 0 code_of admin "$url/" --user reader:pass:word # a password overrides a certificate
+is 403
+run 0 code_of admin "$url/" -H 'Authorization: Basic ???'
+is 401
+run 0 code_of nobody "$url/assertions?namespace=missing" # only users learn which namespaces exist
+is 401
+# HTTPS needs a login even over loopback, as TLS on the main port does.
+run 0 code_of nobody https://127.0.0.1:7780/metrics --insecure
+is 401
+
+case_of 'refusals say what to do'
+run 0 as nobody http://127.0.0.1:7780/
+says 'use https://'
+run 0 as nobody "$url/" -D -
+says 'WWW-Authenticate: Basic realm="Flotilla"'
+says 'flotilla user password'
+run 0 as reader "$url/"
+says 'flotilla user grant reader operate'
+run 0 as reader "$url/assertions" --json @"$tmp/a.json"
+says '"error":"PERMISSION_DENIED"'
+says 'flotilla user grant reader write -n assertions'
+run 0 as reader "$url/assertions?subject=s&namespace=assertions&namespace=other" -w '%{http_code}'
+says $'namespace is repeated: give it once"}\n400'
+
+case_of 'refusals are counted'
+denied() { as admin "$url/metrics" | awk '$1 == "flotilla_requests_denied_total" { print $2 }'; }
+before=$(admin console --eval "metrics('flotilla_requests_denied_total')[1].value")
+run 0 code_of nobody "$url/" # not counted: the 401 only asks for a password
+run 0 code_of reader "$url/"
+until_does eval '[ "$(denied)" = $((before + 1)) ]'
+
+case_of 'other sites cannot use the certificate or password of a browser'
+for path in /metrics /api/regions /assertions?subject=s; do
+    run 0 code_of admin "$url$path" -H 'Sec-Fetch-Site: same-site' -H 'Sec-Fetch-Mode: no-cors'
+    is 403
+done
+run 0 code_of admin "$url/" -H 'Sec-Fetch-Site: cross-site' -H 'Sec-Fetch-Mode: navigate' # a link
+is 200
+run 0 code_of admin "$url/assertions" --json @"$tmp/a.json" -H 'Sec-Fetch-Site: cross-site' -H 'Sec-Fetch-Mode: navigate'
+is 403
+run 0 code_of admin "$url/assertions" --json @"$tmp/a.json" -H 'Origin: https://stranger.example'
+is 403
+run 0 code_of admin "$url/" -H 'Host: stranger.example'
+is 403
+
+case_of 'plain HTTP is only for health and metrics, over loopback'
+url=http://10.99.0.1:7780 row reader:pass:word 400 400 400 400 400 400 400 400
+url=http://127.0.0.1:7780 row nobody 200 200 200 403 403 403 403 403
+run 0 as nobody http://10.99.0.1:7780/healthz
+says 'use https://'
+
+case_of 'the log names a client that does not encrypt on the main port'
+run 3 "$f" kv get k
+until_says 'peer=10.99.0.1:' grep 'a hello was refused' "$tmp/1.log"
 
 case_of 'keys, transactions and watches'
 run 0 admin namespace create app --mode txn
@@ -291,7 +294,7 @@ case_of 'changes hold on open connections'
 connect plain
 until_says ' 200 ' ask
 run 0 admin user remove plain
-until_says ' 403 ' ask
+until_says ended ask
 disconnect
 connect
 basic="Authorization: Basic $(printf reader:pass:word | base64)"

@@ -50,7 +50,7 @@ bob() { "$f" --certs "$tmp/bob" "$@"; }
 eve() { "$f" --certs "$tmp/eve" "$@"; }
 # with PASSWORD USER COMMAND...: runs a command as USER, with a password instead of a certificate.
 with() { FLOTILLA_PASSWORD=$1 "$f" --certs "$tmp/public" --user "${@:2}"; }
-local_() { "$f" -e "127.0.0.1:${cluster_ports[1]}" "$@"; } # over loopback, where no certificate is needed
+local_() { "$f" -e "127.0.0.1:${cluster_ports[1]}" "$@"; } # over loopback, without a certificate
 
 case_of 'without users every certificate may do everything'
 until_does eve kv put a/1 v
@@ -69,8 +69,8 @@ eve kv put a/2 "$(printf %20000s v)" 2>"$tmp/large.err"
 run 0 grep 'not users of this cluster' "$tmp/large.err"
 run 0 anna kv get a/1
 is v
-run 0 local_ kv get a/1
-is v
+run 3 local_ kv get a/1
+errs 'also over loopback'
 
 case_of 'rights to keys, on every node'
 run 0 anna user create bob
@@ -250,13 +250,31 @@ for i in 1 4; do
     run 1 grep secret "$tmp/events$i"
 done
 
-case_of 'without the last user the checks are off'
+case_of "a removed user's certificates stay dead"
 run 1 anna user remove anna
 errs 'only administrator'
+run 0 anna user grant bob admin
+run 1 anna user remove anna
+errs 'your own user'
+run 1 anna user create node
+errs 'a node of this cluster has the name'
 run 0 anna user remove bob
-run 0 local_ user remove anna
+run 0 anna user create bob
+for port in "${cluster_ports[@]}"; do until_says revoked sh -c "'$f' --certs '$tmp/bob' -e 10.99.0.1:$port status 2>&1"; done
+rm -r "$tmp/bob" && run 0 "$f" cert user "$tmp/ca" "$tmp/bob"
+until_does bob status
+
+case_of 'only a command of its own turns the checks off'
+run 0 anna user remove bob
+rm -r "$tmp/bob" && run 0 "$f" cert user "$tmp/ca" "$tmp/bob"
+run 1 anna user remove anna
+errs 'flotilla cluster open'
+run 1 anna cluster open </dev/null
+run 3 eve kv get a/1
+run 0 anna cluster open --yes
 says off
 until_does eve kv get a/1
+until_does local_ kv get a/1
 
 case_of 'the users return from a backup'
 run 1 eve restore "$tmp/backup" --users

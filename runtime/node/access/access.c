@@ -10,6 +10,7 @@
 #include "base/utf8.h"
 #include "decode/message.h"
 #include "dispatcher/dispatcher.h"
+#include "fields/adminpb.h"
 #include "fields/kvrpc.h"
 #include "fields/pdpb.h"
 #include "fields/txnpb.h"
@@ -21,7 +22,7 @@
 
 #define NOT_RECEIVED "this node has not received the list of users yet: nothing was done, try again"
 
-/* The rights of callers that are not users: nodes and local clients may do everything, all others nothing. */
+/* The rights of callers that are not users: nodes and the console may do everything, all others nothing. */
 static const struct pd_user all_rights = { .rights = PD_RIGHT_ADMIN }, no_rights = { 0 };
 
 static const struct pd_metadata *metadata_of(const struct node *n)
@@ -29,11 +30,50 @@ static const struct pd_metadata *metadata_of(const struct node *n)
     return node_pd_client_metadata(n->pd_client);
 }
 
-/* Returns true if it is certain that the cluster has no users: this node has received an empty list of them, or it does
- * not use TLS. A cluster with users needs TLS. */
+/* Returns true if this node can tell whether the cluster has users. The first user needs TLS on all nodes. An empty list
+ * from before the node's start is in doubt, because that user may have been created while the node was down. */
+static bool knows_users(const struct node *n, const struct pd_metadata *m)
+{
+    return m->users.count > 0 || !config_has_tls(&n->config) ||
+           (m->users_known && !node_pd_client_is_starting(n->pd_client));
+}
+
 static bool has_no_users(const struct node *n, const struct pd_metadata *m)
 {
-    return m->users.count == 0 && (m->users_known || !config_has_tls(&n->config));
+    return m->users.count == 0 && knows_users(n, m);
+}
+
+/* ---- Health checks ------------------------------------------------------------------------ */
+
+/* What the probes of containers run: over loopback these verbs, and the commands of the same names, need no user. Their
+ * results have no keys, and no names of namespaces or users. */
+static const char *const health_checks[] = { "status", "store.list", "store.known",
+                                             "region.check" };
+enum { HEALTH_REQUEST_MAX = 256 }; /* bytes */
+
+static bool is_health_check(struct bytes name)
+{
+    for (size_t i = 0; i < sizeof health_checks / sizeof *health_checks; i++)
+        if (bytes_equal(name, BYTES(health_checks[i])))
+            return true;
+    return false;
+}
+
+/* Returns true for an admin request from loopback whose verb is a health check. Each verb counts, if it has several. */
+static bool asks_for_health(const struct net_caller *c, enum node_need need, struct bytes in)
+{
+    bool has_verb = false;
+    if (need != NEEDS_VERB || in.len > HEALTH_REQUEST_MAX || c->peer->has_certificate ||
+        !config_is_local(c->peer->address))
+        return false;
+    for (struct pb_field f; pb_next(&in, &f);) {
+        if (f.number != PB_ADMIN_REQUEST_VERB)
+            continue;
+        if (f.type != PB_BYTES || !is_health_check(f.bytes))
+            return false;
+        has_verb = true;
+    }
+    return has_verb && in.len == 0;
 }
 
 /* ---- What a request is about -------------------------------------------------------------- */
@@ -90,6 +130,26 @@ static const char *namespace_name(const struct node *n, uint32_t id)
     return ns != NULL ? ns->name : "?";
 }
 
+/* Returns the message for a client that has shown neither a certificate nor a password. */
+static const char *how_to_authenticate(const struct node *n)
+{
+    return config_has_tls(&n->config)
+               ? "this cluster has users, so a client certificate is required, or a password, also "
+                 "over loopback: use flotilla --certs DIR, or set FLOTILLA_CERTS. On a store, "
+                 "flotilla cert user NAME makes such a directory, and root can use flotilla console"
+               : "this cluster has users, but this node does not encrypt, so nobody can "
+                 "authenticate: set its tls options again. On its machine root can use flotilla "
+                 "console, where admin.cluster.open() deletes all users";
+}
+
+err_t node_access_check_open(const struct node *n, struct err *e)
+{
+    const struct pd_metadata *m = metadata_of(n);
+    if (m->users.count > 0)
+        return err_set(e, ERR_PERMISSION_DENIED, "%s", how_to_authenticate(n));
+    return knows_users(n, m) ? ERR_OK : err_set(e, ERR_SERVER_IS_BUSY, NOT_RECEIVED);
+}
+
 /* Refuses a caller that is not a user. The error message says why, and what to do. */
 static err_t refuse_non_user(const struct refusal *r, const struct net_caller *caller)
 {
@@ -101,7 +161,9 @@ static err_t refuse_non_user(const struct refusal *r, const struct net_caller *c
                  peer->name);
         return ERR_PERMISSION_DENIED;
     }
-    if (caller->store != 0)
+    if (!peer->has_certificate)
+        snprintf(r->why, r->size, "%s", how_to_authenticate(r->node));
+    else if (caller->store != 0)
         snprintf(r->why, r->size,
                  "node %llu runs an earlier version, which does not check users: upgrade it, or "
                  "connect to another node",
@@ -111,10 +173,6 @@ static err_t refuse_non_user(const struct refusal *r, const struct net_caller *c
             r->why, r->size,
             "you have a gateway certificate, not a user certificate: make one with flotilla cert "
             "user");
-    else if (!peer->has_certificate)
-        snprintf(r->why, r->size,
-                 "this cluster has users, so a client certificate is required: use flotilla "
-                 "--certs DIR");
     else if (!pd_user_name_is_valid(BYTES(peer->name)))
         snprintf(r->why, r->size,
                  "the name in your certificate is not a valid user name: make another one with "
@@ -380,22 +438,17 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
 
 /* ---- Callers ------------------------------------------------------------------------------ */
 
-/* Returns true if the caller has shown no certificate, and uses a Unix socket or loopback. */
-static bool is_local(const struct env_peer *p)
-{
-    return !p->has_certificate && (p->has_credentials || config_is_local(p->address));
-}
-
 /* Returns the caller's user. For a caller that is not a user, returns all_rights or no_rights. */
 static const struct pd_user *identify(const struct pd_users *users, const struct net_caller *c)
 {
-    /* A store or gateway also forwards requests of its clients. If it runs an earlier version, it does not check their
-     * rights, so it gets no rights itself. */
+    bool is_trusted = c->peer->has_certificate ? c->peer->is_node : c->peer->has_credentials;
+    /* Without TLS, anybody could say that it is a store while there were no users. A store or gateway also forwards
+     * requests of its clients. If it runs an earlier version, it does not check their rights, so it gets none itself. */
     if (c->store != 0)
-        return c->checks_users ? &all_rights : &no_rights;
+        return is_trusted && c->checks_users ? &all_rights : &no_rights;
     if (c->login == 0 && c->peer->is_gateway) /* whatever name its certificate has */
         return &no_rights;
-    if (c->login == 0 && (c->peer->is_node || is_local(c->peer)))
+    if (c->login == 0 && is_trusted)
         return &all_rights;
     const struct pd_user *user = pd_users_find(users, BYTES(c->peer->name));
     /* `login` is the id of the password with which the caller has logged in; 0: it has used no password. A login is
@@ -434,14 +487,14 @@ err_t node_access_find_user(struct node *n, struct net_caller *caller, const str
     const struct pd_metadata *m = metadata_of(n);
     bool is_open = has_no_users(n, m) && caller->login == 0 && !caller->peer->is_stranger;
     *ret = is_open ? &all_rights : user_of(n, caller);
-    return *ret != &no_rights ? ERR_OK
-           : m->users_known   ? ERR_PERMISSION_DENIED
-                              : ERR_SERVER_IS_BUSY;
+    return *ret != &no_rights  ? ERR_OK
+           : knows_users(n, m) ? ERR_PERMISSION_DENIED
+                               : ERR_SERVER_IS_BUSY;
 }
 
 /* Returns true if the caller may get a console on the node's port, provided that it has the right. A client without TLS
- * gets none, although over loopback or with allow_remote it may do everything else. Such a client can be any OS user of
- * its machine, so it would bypass the rule of the console's Unix socket, which admits only root and the node's user. */
+ * gets none, although without users it may do everything else. Such a client can be any OS user of its machine, so it
+ * would bypass the rule of the console's Unix socket, which admits only root and the node's user. */
 static bool may_ask_for_console(const struct net_caller *c)
 {
     return c->peer->has_certificate && !c->peer->is_gateway && c->store == 0;
@@ -489,9 +542,9 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t numb
     const struct pd_user *user = user_of(node, caller);
     if ((user->rights & PD_RIGHT_ADMIN) != 0)
         return ERR_OK;
-    if (method->need == NEEDS_NOTHING)
+    if (method->need == NEEDS_NOTHING || asks_for_health(caller, method->need, body))
         return ERR_OK;
-    if (!m->users_known) {
+    if (!knows_users(n, m)) {
         snprintf(why, size, NOT_RECEIVED);
         return ERR_SERVER_IS_BUSY;
     }
@@ -565,7 +618,7 @@ struct node_sender node_access_sender(const struct value *arguments)
     if (!is_user && !is_node) { /* no certificate: `who` is only an address */
         snprintf(address, sizeof address, "%.*s", (int)who.len, (const char *)who.data);
         bool local = config_is_local(address);
-        s.kind = local ? NODE_SENDER_TRUSTED : NODE_SENDER_STRANGER;
+        s.kind = local ? NODE_SENDER_LOCAL : NODE_SENDER_STRANGER;
         s.name = BYTES(local ? "local" : "unknown");
         s.address = who;
         return s;
@@ -613,8 +666,8 @@ err_t node_access_check_first_users(const struct node *n, const struct value *ar
     if (n->config.allow_remote)
         return err_set(
             e, ERR_FAILED_PRECONDITION,
-            "allow_remote lets everybody act as a node of the cluster, whatever users may "
-            "do: remove it from all configs first");
+            "allow_remote lets nodes connect without a certificate, which a cluster with users "
+            "refuses: remove it from all configs first");
     return ERR_OK;
 }
 
@@ -669,10 +722,12 @@ static err_t check_sender(const struct node *n, const struct node_command *row,
 {
     const struct pd_metadata *m = metadata_of(n);
     struct node_sender s = node_access_sender(arguments);
-    if (m->users.count == 0 || s.kind == NODE_SENDER_TRUSTED)
+    if (s.kind == NODE_SENDER_TRUSTED ||
+        (s.kind == NODE_SENDER_LOCAL && row->name != NULL && is_health_check(BYTES(row->name))))
         return ERR_OK;
-    const struct pd_user *user =
-        s.kind == NODE_SENDER_USER ? pd_users_find(&m->users, s.name) : NULL;
+    if (m->users.count == 0 || s.kind != NODE_SENDER_USER)
+        return node_access_check_open(n, e);
+    const struct pd_user *user = pd_users_find(&m->users, s.name);
     if (user == NULL)
         return err_set(e, ERR_PERMISSION_DENIED, "you are not a user of this cluster");
     if (arguments->count > ARGUMENTS_MAX)

@@ -7,11 +7,11 @@
  * The node to which a user is connected checks every request before it does or forwards anything, so other nodes do not
  * check what a node sends. The row of a method (method.h) says who may call it.
  *
- *   may do everything    whoever shows a store's certificate, the console's Unix socket, and whoever connects over
- *                        loopback without a certificate
+ *   may do everything    whoever shows a store's certificate, or comes through a Unix socket
  *   sends requests of    a gateway, which checks its clients itself. It cannot act as a store, nor change users and
  *     its clients        certificates
  *   has a user's rights  whoever shows a user's certificate, or has logged in with a password (login.h)
+ *   may check the health whoever connects over loopback without TLS: see `health_checks`
  *   may do nothing       everybody else
  *
  * While there are no users, everybody but a gateway may do everything. One exception applies with and without users: on
@@ -29,6 +29,9 @@ struct node_cluster_request;
 #define NODE_IDEMPOTENCY_NAMESPACE "http-idempotency"
 #define NODE_RECORDS_NAMESPACE     "http-idempotency-records"
 
+/* Returns ERR_OK if the cluster has no users, so that clients need no credentials. ERR_PERMISSION_DENIED: it has some;
+ * ERR_SERVER_IS_BUSY: the node does not know the users yet. */
+MUST_USE err_t node_access_check_open(const struct node *n, struct err *e);
 /* Checks whether the caller may send this request. For net_server_config.authorize; `node` is this node. After an error
  * `why` has the message for the caller. ERR_PERMISSION_DENIED: it may not; ERR_SERVER_IS_BUSY: the node does not know
  * the users yet; ERR_INVALID_ARGUMENT: the request is malformed, or has a field twice. */
@@ -51,7 +54,8 @@ void node_access_describe(const struct env_peer *peer, char ret[NODE_WHO_MAX]);
 
 /* The sender of a command, from its argument `who`. */
 struct node_sender {
-    enum { NODE_SENDER_TRUSTED, NODE_SENDER_USER, NODE_SENDER_STRANGER } kind;
+    /* LOCAL and STRANGER have shown no credentials; LOCAL has come over loopback. */
+    enum { NODE_SENDER_TRUSTED, NODE_SENDER_USER, NODE_SENDER_LOCAL, NODE_SENDER_STRANGER } kind;
     /* Borrowed. `name` is that of a user or node, or a text such as "console" or "uid 0". */
     struct bytes name, address;
 };

@@ -1,6 +1,7 @@
 /* Tests the checks of requests, and the audit log. */
 #include "testing/access_fixture.inc"
 
+#include "access/enroll.h"
 #include "base/txn_wire.h"
 #include "decode/message.h"
 #include "proto/txnpb.h"
@@ -10,64 +11,64 @@ static const struct {
     /* letters from the table `callers`: who may call the method when there are users */
     const char *allowed;
 } methods[] = {
-    { NET_JOIN, "LNSGawrpoyub12345" },            /* its handler requires a node's certificate */
-    { NET_INTACT_REPLICAS, "LNSGawrpoyub12345" }, /* likewise */
-    { NET_JOIN_BY_TOKEN, "LNSGawrpoyub12345" },   /* its handler checks the token */
-    { NET_LOGIN, "LNSGawrpoyub12345" },           /* its handler checks the password */
-    { NET_RAW_PUT, "LNSGawp" },
-    { NET_RAW_GET, "LNSGawrp" },
-    { NET_RAW_DELETE, "LNSGawp" },
-    { NET_RAW_SCAN, "LNSGawrp" },
-    { NET_CAS, "LNSGawp" },
-    { NET_CAS_GET, "LNSGawrp" },
-    { NET_CAS_DELETE, "LNSGawp" },
-    { NET_CAS_SCAN, "LNSGawrp" },
-    { NET_RAW_SCAN_REVERSE, "LNSGawrp" },
-    { NET_CAS_SCAN_REVERSE, "LNSGawrp" },
-    { NET_BATCH, "LNSGawp" },
-    { NET_HASHED_WRITES, "LNSGa" }, /* runtime/net refuses it from clients */
-    { NET_HASHED_SCAN, "LNSGa" },
-    { NET_TXN, "LNSGawp" },
-    { NET_TXN_READ, "LNSGawrp" },
-    { NET_WATCH, "LNSGawrp" },
-    { NET_CALL, "LNSGa" },
-    { NET_SNAPSHOT, "LNSGawrpoyub" },
-    { NET_HISTORY, "LNSGawrp" },
-    { NET_TXN_STAMP, "LNSGa" },
-    { NET_DOWNLOAD, "LNSGa" },
-    { NET_PUBSUB, "LNSGa" },
-    { NET_LED_REGIONS, "LNSGa" },
-    { NET_REGION_APP, "LNSa" },
-    { NET_TXN_STEP, "LNSa" },
-    { NET_TXN_FETCH, "LNSa" },
-    { NET_TXN_RANGE, "LNSa" },
-    { NET_GET_TSO, "LNSGawrpoyub" },
-    { NET_GET_NAMESPACE, "LNSGawrpoyub" },
-    { NET_LIST_NAMESPACES, "LNSGawrpoyub" },
-    { NET_CREATE_NAMESPACE, "LNSGao" },
-    { NET_GET_REGION, "LNSGawrp" },
-    { NET_STORE_HEARTBEAT, "LNSGa" },
-    { NET_CREATE_TOKEN, "LNSa" },
-    { NET_RENEW_CERTIFICATE, "LNSGa" },
-    { NET_DRIVER_ASK, "LNSGa" },
-    { NET_EVENTUAL_WRITES, "LNSa" },
-    { NET_ADMIN, "LNSawrpoyub" }, /* the commands of a verb are checked one by one */
+    { NET_JOIN, "LNSGawrpoyub123456" },            /* its handler requires a node's certificate */
+    { NET_INTACT_REPLICAS, "LNSGawrpoyub123456" }, /* likewise */
+    { NET_JOIN_BY_TOKEN, "LNSGawrpoyub123456" },   /* its handler checks the token */
+    { NET_LOGIN, "LNSGawrpoyub123456" },           /* its handler checks the password */
+    { NET_RAW_PUT, "NSGawp" },
+    { NET_RAW_GET, "NSGawrp" },
+    { NET_RAW_DELETE, "NSGawp" },
+    { NET_RAW_SCAN, "NSGawrp" },
+    { NET_CAS, "NSGawp" },
+    { NET_CAS_GET, "NSGawrp" },
+    { NET_CAS_DELETE, "NSGawp" },
+    { NET_CAS_SCAN, "NSGawrp" },
+    { NET_RAW_SCAN_REVERSE, "NSGawrp" },
+    { NET_CAS_SCAN_REVERSE, "NSGawrp" },
+    { NET_BATCH, "NSGawp" },
+    { NET_HASHED_WRITES, "NSGa" }, /* runtime/net refuses it from clients */
+    { NET_HASHED_SCAN, "NSGa" },
+    { NET_TXN, "NSGawp" },
+    { NET_TXN_READ, "NSGawrp" },
+    { NET_WATCH, "NSGawrp" },
+    { NET_CALL, "NSGa" },
+    { NET_SNAPSHOT, "NSGawrpoyub" },
+    { NET_HISTORY, "NSGawrp" },
+    { NET_TXN_STAMP, "NSGa" },
+    { NET_DOWNLOAD, "NSGa" },
+    { NET_PUBSUB, "NSGa" },
+    { NET_LED_REGIONS, "NSGa" },
+    { NET_REGION_APP, "NSa" },
+    { NET_TXN_STEP, "NSa" },
+    { NET_TXN_FETCH, "NSa" },
+    { NET_TXN_RANGE, "NSa" },
+    { NET_GET_TSO, "NSGawrpoyub" },
+    { NET_GET_NAMESPACE, "NSGawrpoyub" },
+    { NET_LIST_NAMESPACES, "NSGawrpoyub" },
+    { NET_CREATE_NAMESPACE, "NSGao" },
+    { NET_GET_REGION, "NSGawrp" },
+    { NET_STORE_HEARTBEAT, "NSGa" },
+    { NET_CREATE_TOKEN, "NSa" },
+    { NET_RENEW_CERTIFICATE, "NSGa" },
+    { NET_DRIVER_ASK, "NSGa" },
+    { NET_EVENTUAL_WRITES, "NSa" },
+    { NET_ADMIN, "NSawrpoyub" }, /* the commands of a verb are checked one by one */
     { NET_CONSOLE_EVAL, "Nao" },
     { NET_CONSOLE_COMPLETE, "Nao" },
-    { NET_APPEND_ASSERTION, "LNSGaw" }, /* needs the right to the whole namespace */
-    { NET_QUERY_ASSERTIONS, "LNSGawr" },
-    { NET_BACKUP_BEGIN, "LNSGab" },
-    { NET_BACKUP_READ, "LNSGab" },
-    { NET_BACKUP_END, "LNSGab" },
-    { NET_BACKUP_STEP, "LNSGa" },
-    { NET_RESTORE_ROWS, "LNSGa" },
-    { NET_RESTORE_BEGIN, "LNSGa" },
-    { NET_RESTORE_END, "LNSGa" },
-    { NET_CHANGES_PLAN, "LNSGab" },
-    { NET_CHANGES_READ, "LNSGab" },
-    { NET_CHANGES_SURVEY, "LNSGa" },
-    { NET_RAFT, "LNSa" },
-    { NET_WAKE, "LNSa" },
+    { NET_APPEND_ASSERTION, "NSGaw" }, /* needs the right to the whole namespace */
+    { NET_QUERY_ASSERTIONS, "NSGawr" },
+    { NET_BACKUP_BEGIN, "NSGab" },
+    { NET_BACKUP_READ, "NSGab" },
+    { NET_BACKUP_END, "NSGab" },
+    { NET_BACKUP_STEP, "NSGa" },
+    { NET_RESTORE_ROWS, "NSGa" },
+    { NET_RESTORE_BEGIN, "NSGa" },
+    { NET_RESTORE_END, "NSGa" },
+    { NET_CHANGES_PLAN, "NSGab" },
+    { NET_CHANGES_READ, "NSGab" },
+    { NET_CHANGES_SURVEY, "NSGa" },
+    { NET_RAFT, "NSa" },
+    { NET_WAKE, "NSa" },
 };
 
 /* Makes a request of `method` for the key "a/1" of namespace 1. A scan is for all keys that begin with "a/". */
@@ -192,7 +193,7 @@ TEST(callers_that_are_no_users_have_the_limits_of_strangers)
     for (size_t i = 0; i < sizeof callers / sizeof *callers; i++) {
         struct net_caller caller = caller_of(callers[i].letter);
         CHECK_EQ(node_access_has_no_rights(f->node, &caller),
-                 strchr("12345", callers[i].letter) != NULL);
+                 strchr("L123456", callers[i].letter) != NULL);
     }
     CHECK(node_access_has_no_rights(f->node, &unknown));
     CHECK_EQ(run_command(f, "user.create", "name=stranger"), ERR_OK);
@@ -412,14 +413,75 @@ TEST(access_waits_for_the_users_on_a_node_that_does_not_know_them_yet)
     m->users_known = false;
     strcpy(f->node->config.tls.cert_file, "node.crt"); /* without TLS there can be no users */
     CHECK_EQ(authorize(f, &writer, NET_RAW_PUT, buf_bytes(&body)), ERR_SERVER_IS_BUSY);
-    CHECK_EQ(authorize(f, &local, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
+    CHECK_EQ(authorize(f, &local, NET_RAW_PUT, buf_bytes(&body)), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(authorize(f, &local, NET_ADMIN, BYTES("\n\6status")), ERR_OK);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_remote_data */ false, &e), ERR_SERVER_IS_BUSY);
     CHECK_EQ(authorize(f, &store, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
     f->node->config.allow_remote = true;
-    CHECK_EQ(http_access_check_plain(f->node, /* is_local */ false, &e), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_remote_data */ true, &e), ERR_SERVER_IS_BUSY);
     f->node->config.allow_remote = false;
     m->users_known = true;
     CHECK_EQ(authorize(f, &writer, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
     buf_free(&body);
+    fixture_free(f);
+}
+
+/* The first user may have been created while the node was down. */
+TEST(access_doubts_a_saved_empty_list_of_users_at_the_start)
+{
+    struct fixture *f = fixture_new();
+    struct err e = { 0 };
+    enum node_exit code;
+    node_close(f->node);
+    CHECK_OK(node_open(&f->options, &f->node, &code, &e), e);
+    CHECK(node_pd_client_metadata(f->node->pd_client)->users_known);
+    CHECK_OK(node_access_check_open(f->node, &e), e);
+    strcpy(f->node->config.tls.cert_file, "node.crt");
+    CHECK_EQ(node_access_check_open(f->node, &e), ERR_SERVER_IS_BUSY);
+    sim_world_run_for(f->world, UINT64_C(6000000000));
+    CHECK_OK(node_access_check_open(f->node, &e), e);
+    fixture_free(f);
+}
+
+TEST(health_checks_need_no_user_only_over_loopback)
+{
+    struct fixture *f = fixture_new();
+    struct net_caller local = caller_of('L'), remote = caller_of('3');
+    make_users(f);
+    /* field 1 is the verb */
+    CHECK_EQ(authorize(f, &local, NET_ADMIN, BYTES("\n\6status")), ERR_OK);
+    CHECK_EQ(authorize(f, &remote, NET_ADMIN, BYTES("\n\6status")), ERR_PERMISSION_DENIED);
+    CHECK_EQ(authorize(f, &local, NET_RAW_GET, BYTES("\n\6status")), ERR_PERMISSION_DENIED);
+    CHECK_EQ(authorize(f, &local, NET_ADMIN, BYTES("\n\6status\n\3top")), ERR_PERMISSION_DENIED);
+    CHECK_EQ(authorize(f, &local, NET_ADMIN, BYTES("\n\3top\n\6status")), ERR_PERMISSION_DENIED);
+    /* a policy can replace these verbs, so their commands are checked too */
+    struct value arguments = arguments_of("who=admin:127.0.0.1:5");
+    for (const struct node_command *c = node_commands; c->name != NULL; c++) {
+        char name[80];
+        snprintf(name, sizeof name, " %s ", c->name);
+        CHECK_EQ(node_access_check_command(f->node, c->name, &arguments, NULL) == ERR_OK,
+                 strstr(" status store.list store.known region.check ", name) != NULL);
+    }
+    value_put_nil(&arguments);
+    fixture_free(f);
+}
+
+TEST(a_node_needs_a_certificate_once_there_are_users)
+{
+    struct fixture *f = fixture_new();
+    struct err e = { 0 };
+    for (int with_users = 0; with_users < 2; with_users++) {
+        err_t want = with_users ? ERR_PERMISSION_DENIED : ERR_OK;
+        CHECK_EQ(node_check_peer(f->node, caller_of('L').peer, /* is_node */ true, &e), want);
+        strcpy(f->node->config.tls.cert_file, "node.crt");
+        f->node->config.allow_remote = true;
+        CHECK_EQ(node_check_peer(f->node, caller_of('L').peer, /* is_node */ true, &e), want);
+        CHECK_EQ(node_check_peer(f->node, caller_of('a').peer, /* is_node */ true, &e), want);
+        CHECK_OK(node_check_peer(f->node, caller_of('S').peer, /* is_node */ true, &e), e);
+        f->node->config.tls.cert_file[0] = '\0';
+        if (!with_users)
+            make_users(f);
+    }
     fixture_free(f);
 }
 
@@ -430,12 +492,14 @@ TEST(access_over_http_from_other_machines_needs_allow_remote)
     struct fixture *f = fixture_new();
     struct err e = { 0 };
     strcpy(f->node->config.tls.cert_file, "node.crt");
-    CHECK_EQ(http_access_check_plain(f->node, /* is_local */ false, &e), ERR_PERMISSION_DENIED);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_remote_data */ true, &e),
+             ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(e.msg, "allow_remote");
     f->node->config.allow_remote = true;
-    CHECK_EQ(http_access_check_plain(f->node, /* is_local */ false, &e), ERR_OK);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_remote_data */ true, &e), ERR_OK);
     make_users(f);
-    CHECK_EQ(http_access_check_plain(f->node, /* is_local */ false, &e), ERR_PERMISSION_DENIED);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_remote_data */ true, &e),
+             ERR_PERMISSION_DENIED);
     fixture_free(f);
 }
 

@@ -35,7 +35,7 @@ TEST(access_to_commands_depends_on_the_sender)
     make_users(f);
     CHECK_EQ(check_command(f, "console:uid 0", "user.remove"), ERR_OK);
     CHECK_EQ(check_command(f, "admin:uid 0", "user.remove"), ERR_OK);
-    CHECK_EQ(check_command(f, "admin:127.0.0.1:5", "user.remove"), ERR_OK);
+    CHECK_EQ(check_command(f, "admin:127.0.0.1:5", "user.remove"), ERR_PERMISSION_DENIED);
     CHECK_EQ(check_command(f, "admin:node:store1 10.0.0.1:5", "user.remove"), ERR_OK);
     CHECK_EQ(check_command(f, "admin:10.0.0.1:5", "status"), ERR_PERMISSION_DENIED);
     CHECK_EQ(check_command(f, "admin:user: 127.0.0.1:5", "status"), ERR_PERMISSION_DENIED);
@@ -127,6 +127,7 @@ static const struct {
     { "cert.import", "a" },
     { "user.create", "a" },
     { "user.remove", "a" },
+    { "cluster.open", "a" },
     { "user.grant", "a" },
     { "user.revoke", "a" },
     { "user.password", "a" },

@@ -125,7 +125,13 @@ static err_t read_authority(struct node_enroll *x, struct tls_pair *ret, struct 
 err_t node_check_peer(const struct node *n, const struct env_peer *peer, bool is_node,
                       struct err *e)
 {
-    if (!config_has_tls(&n->config) || n->config.allow_remote)
+    bool has_users = node_pd_client_metadata(n->pd_client)->users.count > 0;
+    if (is_node && has_users && !peer->has_certificate && !peer->has_credentials)
+        return err_set(
+            e, ERR_PERMISSION_DENIED,
+            "this cluster has users, so a node must show the certificate of a node, also "
+            "over loopback and with allow_remote: set the tls options of all nodes");
+    if (!config_has_tls(&n->config) || (n->config.allow_remote && !(is_node && has_users)))
         return ERR_OK;
     /* A stranger uses TLS without a certificate. It can only log in, or join with a token
      * (node_method.has_secret). */
@@ -134,7 +140,8 @@ err_t node_check_peer(const struct node *n, const struct env_peer *peer, bool is
     if (is_node && !peer->is_node)
         return err_set(e, ERR_PERMISSION_DENIED,
                        "a node of this cluster must show the certificate of a node: set its tls "
-                       "options to files made with flotilla cert node");
+                       "options to files made with flotilla cert node, or add its name to "
+                       "tls.node_names on all nodes");
     if (!peer->has_certificate && !config_is_local(peer->address))
         return err_set(e, ERR_PERMISSION_DENIED,
                        "this node accepts other machines only with TLS: give the client its "

@@ -26,8 +26,8 @@ void node_enroll_start(struct node_enroll *x);
 void node_enroll_stop(struct node_enroll *x);
 void node_enroll_free(struct node_enroll *x); /* No request may be running. NULL is allowed. */
 
-/* Checks a peer that connects, if this node has certificates. `is_node`: the peer says that it is a node.
- * PERMISSION_DENIED: the peer claims to be a node and has no node's certificate, or the peer runs on another machine
- * and does not encrypt. With allow_remote all peers are accepted. */
+/* Checks a peer that connects. `is_node`: the peer says that it is a node. PERMISSION_DENIED: the peer claims to be a
+ * node and has no node's certificate, or the peer runs on another machine and does not encrypt. Without TLS or with
+ * allow_remote, only the claim is checked, and only if there are users. */
 err_t node_check_peer(const struct node *n, const struct env_peer *peer, bool is_node,
                       struct err *e);

@@ -61,9 +61,15 @@ static struct tls_revocation to_tls_revocation(const struct pd_revocation *entry
 
 void node_revoked_apply(const struct node *n)
 {
-    const struct pd_revoked *all = &node_pd_client_metadata(n->pd_client)->revoked;
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    const struct pd_revoked *all = &m->revoked;
+    struct buf names = { 0 };
     if (n->options.tls == NULL)
         return;
+    for (const struct pd_user *u = m->users.items; u < m->users.items + m->users.count; u++)
+        must_printf(&names, "%.*s ", (int)u->name.len, (const char *)u->name.data);
+    tls_set_users(n->options.tls, buf_bytes(&names));
+    buf_free(&names);
     struct tls_revocation *items = must_calloc(all->count + 1, sizeof *items);
     for (size_t i = 0; i < all->count; i++)
         items[i] = to_tls_revocation(&all->items[i]);
@@ -164,10 +170,16 @@ static uint64_t find_store_that_uses(const struct node_revoked *revoked,
     return 0;
 }
 
-err_t node_revoked_check_gateway_name(const struct node *n, const char *name, struct err *e)
+static struct pd_revocation revocation_of_name(const struct node *n, struct bytes name)
 {
     struct pd_revocation entry = { .time_ms = node_wall_ms(n) };
-    snprintf(entry.name, sizeof entry.name, "%s", name);
+    snprintf(entry.name, sizeof entry.name, "%.*s", (int)name.len, (const char *)name.data);
+    return entry;
+}
+
+err_t node_revoked_check_gateway_name(const struct node *n, const char *name, struct err *e)
+{
+    struct pd_revocation entry = revocation_of_name(n, BYTES(name));
     uint64_t store = find_store_that_uses(n->revoked, &entry);
     if (store == 0)
         return ERR_OK;
@@ -175,6 +187,24 @@ err_t node_revoked_check_gateway_name(const struct node *n, const char *name, st
                    "store %llu has the address \"%s\": give the gateway another one, or remove "
                    "the store first",
                    (unsigned long long)store, name);
+}
+
+bool node_revoked_is_name_of_node(const struct node *n, struct bytes name)
+{
+    const struct node_revoked *r = n->revoked;
+    struct pd_revocation entry = revocation_of_name(n, name);
+    if (n->options.tls == NULL || name.len == 0)
+        return false;
+    for (const struct member *m = r->members; m < r->members + r->count; m++)
+        if (m->peer.is_gateway && is_member(r, m) && revokes_member(n, &entry, m))
+            return true;
+    return find_store_that_uses(r, &entry) != 0;
+}
+
+err_t node_revoked_add_user(const struct node *n, struct bytes name, struct err *e)
+{
+    struct pd_revocation entry = revocation_of_name(n, name);
+    return node_revoked_is_name_of_node(n, name) ? ERR_OK : pd_revoke(n->pd, &entry, e);
 }
 
 /* ---- Commands ------------------------------------------------------------------------------- */
@@ -405,7 +435,8 @@ NODE_CLUSTER_COMMAND(cert_revoked)
 {
     const struct pd_revoked *all = &node_pd_client_metadata(n->pd_client)->revoked;
     (void)arguments, (void)durable;
-    err_t rc = check_own_authority(n, e);
+    /* the names of removed users are revoked with any authority */
+    err_t rc = all->count > 0 ? ERR_OK : check_own_authority(n, e);
     if (rc != ERR_OK)
         return rc;
     value_put_list(ret);

@@ -36,5 +36,10 @@ void node_revoked_export(const struct node *n, struct value *ret);
 MUST_USE err_t node_revoked_check_import(const struct node *n, const struct value *list,
                                          struct node_sender sender, struct value *ret,
                                          struct err *e);
-/* Makes this node refuse all certificates that it knows to be revoked. */
+/* Returns true if a store or gateway has this name in its certificate. Call it on the PD leader. */
+bool node_revoked_is_name_of_node(const struct node *n, struct bytes name);
+/* Revokes the certificates that were made until now for a user who is being removed, as pd_revoke() does. Does nothing
+ * if a node has that name. */
+MUST_USE err_t node_revoked_add_user(const struct node *n, struct bytes name, struct err *e);
+/* Makes this node refuse all certificates that it knows to be revoked, and tell those of users from those of nodes. */
 void node_revoked_apply(const struct node *n);

@@ -12,6 +12,7 @@
 #include "node_int.h"
 #include "pd/users.h"
 #include "pd/version.h"
+#include "revoked.h"
 #include "users_copy.h"
 
 struct node_users {
@@ -27,8 +28,9 @@ struct change_op {
     struct pd_change change;
     struct node *node;
     struct node_cluster_request *request;
-    struct buf what;     /* the command as text, for the audit record */
-    struct buf imported; /* for user.import: the users of the backup, as a pd.Users */
+    struct pd_wait revocation; /* for user.remove */
+    struct buf what;           /* the command as text, for the audit record */
+    struct buf imported;       /* for user.import: the users of the backup, as a pd.Users */
 };
 
 /* ---- Users as text ------------------------------------------------------------------------ */
@@ -80,12 +82,14 @@ static void change_ended(struct pd_change *c)
     struct node *n = op->node;
     struct node_cluster_request *request = op->request;
     n->users->changing -= c->kind != PD_CHANGE_NONE;
-    if (c->rc == ERR_OK && c->kind == PD_CHANGE_REMOVE) {
+    if (c->rc == ERR_OK && c->kind == PD_CHANGE_OPEN) {
+        value_put_map(request->result);
+        value_set_text(request->result, "checks",
+                       "off: every client that can connect may do everything");
+    } else if (c->rc == ERR_OK && c->kind == PD_CHANGE_REMOVE) {
         value_put_map(request->result);
         value_put_bytes(value_set(request->result, "removed"), c->name);
-        value_put_text(
-            value_set(request->result, "checks"),
-            c->users->count > 0 ? "on" : "off: without users every certificate may do everything");
+        value_set_text(request->result, "checks", "on");
     } else if (c->rc == ERR_OK && c->kind == PD_CHANGE_IMPORT) {
         value_put_map(request->result);
         value_put_u64(value_set(request->result, "users"), c->users->count);
@@ -211,6 +215,63 @@ static bool is_dropped(const struct pd_change *c, uint32_t ns)
     return node_pd_client_is_dropped(op->node->pd_client, ns);
 }
 
+/* A user with a node's name could cut that node off: see tls/tls.h. */
+static err_t check_creation(struct node *n, struct bytes name, struct err *e)
+{
+    if (node_revoked_is_name_of_node(n, name))
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "a node of this cluster has the name \"%.*s\" in its certificate: choose "
+                       "another name for the user",
+                       (int)name.len, (const char *)name.data);
+    return check_node_versions(n, e);
+}
+
+/* The first step of user.remove, so that no crash can leave certificates that a later user of this name would revive.
+ * It tries the removal first: one that is refused must revoke nothing. */
+static err_t revoke_certificates(struct node *n, const struct pd_change *c, struct err *e)
+{
+    struct pd_users users = { 0 };
+    err_t rc = pd_users_load(storage_system(n->store), &users, e);
+    if (rc == ERR_OK)
+        rc = pd_users_check_caller(&users, c, e);
+    if (rc == ERR_OK)
+        rc = pd_users_remove(&users, c->name, e);
+    pd_users_free(&users);
+    if (rc == ERR_OK && !c->is_trusted && bytes_equal(c->by, c->name))
+        rc = err_set(e, ERR_FAILED_PRECONDITION,
+                     "that is your own user, and you would be cut off before the answer: let "
+                     "another administrator remove it");
+    return rc == ERR_OK ? node_revoked_add_user(n, c->name, e) : rc;
+}
+
+static void revocation_saved(struct pd_wait *w)
+{
+    struct change_op *op = container_of(w, struct change_op, revocation);
+    if (w->rc == ERR_OK) {
+        pd_users_change(op->node->users->writer, &op->change);
+        return;
+    }
+    op->change.rc =
+        err_set(&op->change.error, ERR_UNDETERMINED,
+                "the PD leader has changed. The user still exists, but its certificates "
+                "may be revoked: run the command again");
+    change_ended(&op->change);
+}
+
+static unsigned kind_of(struct bytes command)
+{
+    static const char *const commands[] = {
+        [PD_CHANGE_CREATE] = "user.create",     [PD_CHANGE_REMOVE] = "user.remove",
+        [PD_CHANGE_GRANT] = "user.grant",       [PD_CHANGE_REVOKE] = "user.revoke",
+        [PD_CHANGE_PASSWORD] = "user.password", [PD_CHANGE_IMPORT] = "user.import",
+        [PD_CHANGE_OPEN] = "cluster.open",
+    };
+    unsigned kind = sizeof commands / sizeof *commands - 1;
+    while (kind != PD_CHANGE_NONE && !bytes_equal(command, BYTES(commands[kind])))
+        kind--;
+    return kind;
+}
+
 void node_users_change(struct node *n, const struct value *arguments,
                        struct node_cluster_request *request)
 {
@@ -220,24 +281,18 @@ void node_users_change(struct node *n, const struct value *arguments,
     op->node = n;
     op->request = request;
     op->change =
-        (struct pd_change){ .kind = bytes_equal(command, BYTES("user.create"))   ? PD_CHANGE_CREATE
-                                    : bytes_equal(command, BYTES("user.remove")) ? PD_CHANGE_REMOVE
-                                    : bytes_equal(command, BYTES("user.grant"))  ? PD_CHANGE_GRANT
-                                    : bytes_equal(command, BYTES("user.revoke")) ? PD_CHANGE_REVOKE
-                                    : bytes_equal(command, BYTES("user.password"))
-                                        ? PD_CHANGE_PASSWORD
-                                    : bytes_equal(command, BYTES("user.import")) ? PD_CHANGE_IMPORT
-                                                                                 : PD_CHANGE_NONE,
+        (struct pd_change){ .kind = kind_of(command),
                             .name = value_get_bytes(arguments, "name", BYTES("")),
                             .password = value_get_bytes(arguments, NODE_AUDIT_HASH_ARG, BYTES("")),
                             .by = sender.name,
                             .is_trusted = sender.kind == NODE_SENDER_TRUSTED,
+                            .is_local = sender.kind == NODE_SENDER_LOCAL,
                             .is_dropped = is_dropped,
                             .done = change_ended };
     struct pd_change *c = &op->change;
     err_t rc = ERR_OK;
     if (c->kind == PD_CHANGE_CREATE)
-        rc = check_node_versions(n, &request->error);
+        rc = check_creation(n, c->name, &request->error);
     else if (c->kind == PD_CHANGE_IMPORT)
         rc = read_import(op, arguments, &request->error);
     else if (c->kind == PD_CHANGE_PASSWORD)
@@ -250,6 +305,8 @@ void node_users_change(struct node *n, const struct value *arguments,
         rc = pd_check_version(n->pd, PD_VERSION_PROCEDURES, &request->error);
     if (rc == ERR_OK && c->kind != PD_CHANGE_NONE)
         rc = pd_paused_check_writes(n->pd, &request->error);
+    if (rc == ERR_OK && c->kind == PD_CHANGE_REMOVE)
+        rc = revoke_certificates(n, c, &request->error);
     if (rc != ERR_OK) {
         buf_free(&op->imported);
         free(op);
@@ -258,7 +315,11 @@ void node_users_change(struct node *n, const struct value *arguments,
     }
     fill_record(op, command, arguments);
     n->users->changing += c->kind != PD_CHANGE_NONE;
-    pd_users_change(n->users->writer, c);
+    op->revocation.done = revocation_saved;
+    if (c->kind == PD_CHANGE_REMOVE)
+        pd_wait(n->pd, &op->revocation);
+    else
+        pd_users_change(n->users->writer, c);
 }
 
 bool node_users_are_changing(const struct node_users *u)
@@ -354,8 +415,8 @@ struct node_users *node_users_new(struct node *n)
     n->calls.record = node_audit_call;
     if (n->config.allow_remote && node_pd_client_metadata(n->pd_client)->users.count > 0)
         logger_warn(n->log,
-                    "allow_remote lets everybody act as a node, whatever the rights of users "
-                    "are: remove it from the config");
+                    "the cluster has users, so allow_remote admits nobody without TLS: remove it "
+                    "from the config");
     u->system = pd_system_new(n->env, n->regions, n->store);
     u->writer = pd_user_writer_new(n->env, &u->system);
     return u;

@@ -11,8 +11,8 @@ struct node_users *node_users_new(struct node *n);
 void node_users_stop(struct node_users *u);
 void node_users_free(struct node_users *u); /* call it after the regions have stopped */
 
-/* Runs one of the commands user.create, user.remove, user.grant, user.revoke, user.password, user.import and audit.add.
- * Only for the PD leader. `arguments` must live until request->done is called. */
+/* Runs one of the commands user.create, user.remove, user.grant, user.revoke, user.password, user.import, cluster.open
+ * and audit.add. Only for the PD leader. `arguments` must live until request->done is called. */
 void node_users_change(struct node *n, const struct value *arguments,
                        struct node_cluster_request *request);
 /* Returns true while a change of a user is queued or being written. */

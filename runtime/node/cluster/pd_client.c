@@ -45,6 +45,7 @@ struct node_pd_client {
     struct env_timer timer;
     struct net_peer_call call;
     struct buf heartbeat;      /* the last one, encoded */
+    uint64_t starting_until;   /* for node_pd_client_is_starting(); 0: not started */
     bool running;              /* between node_pd_client_start() and node_pd_client_stop() */
     bool awaits_response;      /* the last heartbeat has no response yet */
     bool send_again;           /* send another heartbeat at once, or after the awaited response */
@@ -261,6 +262,12 @@ uint64_t node_pd_client_leader(const struct node_pd_client *a)
 bool node_pd_client_has_heard(const struct node_pd_client *a)
 {
     return a->answered_sent_at != 0;
+}
+
+bool node_pd_client_is_starting(const struct node_pd_client *a)
+{
+    return !node_pd_client_has_heard(a) &&
+           (a->starting_until == 0 || env_now(a->node->env) < a->starting_until);
 }
 
 uint64_t node_pd_client_heartbeat_age(const struct node_pd_client *a)
@@ -864,6 +871,7 @@ err_t node_pd_client_open(struct node *n, struct node_pd_client **ret, struct er
 void node_pd_client_start(struct node_pd_client *a)
 {
     a->running = true;
+    a->starting_until = env_now(a->node->env) + 5 * SECOND;
     env_timer_start(a->node->env, &a->timer, 0);
 }
 

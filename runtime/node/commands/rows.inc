@@ -142,6 +142,7 @@ COMMAND("user.remove",        ON_PD,            start,    node_users_change,    
 COMMAND("user.grant",         ON_PD,            start,    node_users_change,            ADMIN,     WITH_CHANGE, ONCE)
 COMMAND("user.revoke",        ON_PD,            start,    node_users_change,            ADMIN,     WITH_CHANGE, ONCE)
 COMMAND("user.password",      ON_PD,            start,    node_users_change,            ADMIN,     WITH_CHANGE, ONCE)
+COMMAND("cluster.open",       ON_PD,            start,    node_users_change,            ADMIN,     WITH_CHANGE, ONCE)
 CHECKED("cert.revoke",        ON_PD,            answer,   node_cluster_cert_revoke,     ADMIN,     ALWAYS,      ONCE, node_revoked_check_not_own)
 COMMAND("cert.unrevoke",      ON_PD,            answer,   node_cluster_cert_unrevoke,   ADMIN,     ALWAYS,      ONCE)
 COMMAND("cert.import",        ON_PD,            answer,   node_cluster_cert_import,     ADMIN,     ALWAYS,      AGAIN)

@@ -189,21 +189,18 @@ void http_access_ask(struct node *n, const struct http_caller *caller, uint16_t 
 
 /* ---- Plain HTTP --------------------------------------------------------------------------- */
 
-err_t http_access_check_plain(const struct node *n, bool is_local, struct err *e)
+err_t http_access_check_plain(const struct node *n, bool is_remote_data, struct err *e)
 {
-    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    if (m->users.count > 0)
-        return err_set(e, ERR_PERMISSION_DENIED,
-                       "this cluster has users, and plain HTTP cannot tell who you are: "
-                       "use https://, with a certificate or a password");
-    if (!is_local && !n->config.allow_remote)
+    err_t rc = node_access_check_open(n, e);
+    if (rc == ERR_PERMISSION_DENIED && config_has_tls(&n->config))
+        return err_set(e, rc,
+                       "this cluster has users, and plain HTTP cannot tell who you are: use "
+                       "https:// on the same port, with a certificate or a password (flotilla user "
+                       "password NAME). See \"A browser\" in docs/reference/monitoring.md");
+    if (rc != ERR_PERMISSION_DENIED && is_remote_data && !n->config.allow_remote)
         return err_set(
             e, ERR_PERMISSION_DENIED,
             "other machines need a certificate, and plain HTTP has none: use https:// if "
             "this node encrypts. Only allow_remote lets everybody use the data");
-    if (!m->users_known && config_has_tls(&n->config))
-        return err_set(e, ERR_SERVER_IS_BUSY,
-                       "this node has not received the list of users yet: nothing was done, try "
-                       "again");
-    return ERR_OK;
+    return rc;
 }

@@ -483,14 +483,11 @@ static enum http_need need_of(const struct http_call *call)
                                                                          : HTTP_NEEDS_OPERATE;
 }
 
-/* Returns true if the request needs rights. Over plain HTTP only /v1 and the hottest keys do, and assertions for other
- * machines. */
-static bool needs_rights(const struct http_call *call)
+/* Returns true for /v1, assertions and the hottest keys, which http.allow_remote_page does not open. */
+static bool is_for_data(const struct http_call *call)
 {
-    return call->is_encrypted || call->endpoint == HTTP_DATA ||
-           (call->endpoint == HTTP_VERB &&
-            strcmp(http_verbs_find(call->request.path), "top") == 0) ||
-           (call->endpoint == HTTP_ASSERTIONS && !call->is_local);
+    return call->endpoint == HTTP_DATA || call->endpoint == HTTP_ASSERTIONS ||
+           (call->endpoint == HTTP_VERB && strcmp(http_verbs_find(call->request.path), "top") == 0);
 }
 
 static unsigned status_of_refusal(const struct http_call *call, err_t rc)
@@ -509,8 +506,7 @@ static err_t check_access(struct http_call *call, struct storage_namespace *ns, 
     struct node *n = call->http->node;
     err_t rc = call->is_encrypted
                    ? http_access_check(n, &call->caller, need_of(call), call->namespace_name, e)
-               : needs_rights(call) ? http_access_check_plain(n, call->is_local, e)
-                                    : ERR_OK;
+                   : http_access_check_plain(n, is_for_data(call) && !call->is_local, e);
     if (rc == ERR_OK && call->endpoint == (call->state == ASKED ? HTTP_ASSERTIONS : HTTP_DATA))
         rc = http_access_find_namespace(n, call->namespace_name, ns, e);
     struct http_steps *s = &call->steps;
@@ -767,7 +763,7 @@ static void check_on_loop(struct env_job *job)
 
 bool http_call_check(struct http_call *call)
 {
-    if (!needs_rights(call) || call->was_checked || call->refusal.code != 0)
+    if (call->was_checked || call->refusal.code != 0)
         return false;
     call->was_checked = true;
     return suspend(call, CHECKING, check_on_loop);

@@ -279,6 +279,17 @@ static bool is_loop_silent(struct node_http *h)
     return http_loop_silence(h) > SILENT_NS;
 }
 
+/* The loop checks all rights. While it hangs, a cluster without users still shows its page over plain HTTP. */
+static bool needs_no_check(struct node_http *h, const struct http_call *call)
+{
+    if (call->is_encrypted || (call->endpoint != HTTP_PAGE && call->endpoint != HTTP_VERB))
+        return false;
+    env_lock_enter(h->lock);
+    bool was_open = h->was_open;
+    env_lock_leave(h->lock);
+    return was_open && is_loop_silent(h);
+}
+
 /* Answers a request for the web page. If the page's data is old, lets the loop replace it first. */
 static enum MHD_Result handle_page(struct node_http *h, struct http_call *call)
 {
@@ -518,6 +529,7 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
         return goes_on ? MHD_YES : MHD_NO;
     }
     /* The rights are checked before the body is read, so that a client without rights cannot use up memory. */
+    call->was_checked = call->was_checked || needs_no_check(h, call);
     if (http_call_check(call))
         return MHD_YES; /* suspended until the loop has checked them */
     http_call_take_place(call);
@@ -769,7 +781,9 @@ const char *node_http_address(const struct node_http *h)
 void node_http_publish(struct node_http *h, struct buf *metrics, const char *not_ready,
                        const char *not_ready_locally)
 {
+    bool is_open = http_access_check_plain(h->node, /* is_remote_data */ false, NULL) == ERR_OK;
     env_lock_enter(h->lock);
+    h->was_open = is_open;
     struct buf old = h->metrics;
     h->metrics = buf_take(metrics);
     snprintf(h->not_ready, sizeof h->not_ready, "%s", not_ready);

@@ -79,6 +79,7 @@ struct node_http {
     uint64_t query_bytes; /* what a query or read reserves while it runs */
     atomic_bool closing;
     char not_ready[512], not_ready_locally[512];
+    bool was_open;      /* the cluster had no users at the last node_http_publish() */
     uint64_t published; /* env_now() of the last node_http_publish() */
 };
 

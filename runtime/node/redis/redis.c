@@ -154,6 +154,19 @@ bool node_redis_drain(struct node_redis *r, void (*again)(struct node *n))
     return is_running;
 }
 
+void node_redis_check_rights(struct node_redis *r)
+{
+    uint64_t changes = node_pd_client_metadata(r->node->pd_client)->users_changes;
+    if (changes == r->users_changes)
+        return;
+    r->users_changes = changes;
+    list_for_each(node, &r->conns.all) {
+        struct redis_conn *c = container_of(node, struct redis_conn, link);
+        if (c->progress.blocked_until != 0)
+            redis_call_end_wait(&c->call);
+    }
+}
+
 void node_redis_stop(struct node_redis *r)
 {
     if (r == NULL)

@@ -26,6 +26,8 @@ const char *node_redis_address(const struct node_redis *r); /* "": it does not l
 /* Begins a round of lua/lib/sentinel.lua, which describes the two facts. Call it each second, and when the node
  * begins to stop. */
 void node_redis_run_sentinel(struct node_redis *r, bool has_quorum, bool has_local_keys);
+/* Call it when the users may have changed. Commands that block are then checked again, before they take anything. */
+void node_redis_check_rights(struct node_redis *r);
 /* Ends each connection after its running commands. Returns true if some are still running; then it calls `again` when
  * they have ended, unless that is NULL. */
 bool node_redis_drain(struct node_redis *r, void (*again)(struct node *n));

@@ -35,6 +35,7 @@ struct node_redis {
     enum { REDIS_SERVING, REDIS_DRAINING, REDIS_STOPPED, REDIS_FREED } state;
     void (*drain_again)(struct node *n);
     struct node_redis_stats stats;
+    uint64_t users_changes; /* of the metadata, at the last node_redis_check_rights() */
 
     struct redis_database {
         struct bytes name; /* in the node's config */

@@ -680,7 +680,8 @@ static err_t ask_for_login(const struct redis_conn *c, struct err *e)
                        name, name);
     return err_set(e, ERR_PERMISSION_DENIED,
                    "NOAUTH Authentication required. Send AUTH with the name and password of a "
-                   "user, or show a user's certificate");
+                   "user, or show a user's certificate. Both need TLS, also over loopback: "
+                   "use rediss:// or redis-cli --tls");
 }
 
 /* Checks that the connection may send the command now. */
@@ -692,7 +693,10 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
     if (rc == ERR_SERVER_IS_BUSY)
         return err_set(e, rc, "TRYAGAIN this node has not received the list of users yet");
     if (rc != ERR_OK && !list_linked(&c->stranger))
-        return err_set(e, ERR_CLOSED, "NOAUTH the user was removed, or its password has changed");
+        return err_set(e, ERR_CLOSED,
+                       redis_user_name(c)[0] != '\0'
+                           ? "NOAUTH the user was removed, or its password has changed"
+                           : "NOAUTH the cluster has users now: connect with TLS, as one of them");
     if (rc != ERR_OK && (command->flags & REDIS_BEFORE_LOGIN) == 0)
         return ask_for_login(c, e);
     if (rc == ERR_OK && list_linked(&c->stranger)) {

@@ -136,6 +136,8 @@ static const struct {
     { '3', { "10.0.0.1:5", .has_certificate = false }, 0, false },
     /* a store of an earlier version, which does not check users */
     { '4', { "10.0.0.9:5", .has_certificate = true, .is_node = true }, 7, false },
+    /* a client on this machine that says it is a store */
+    { '6', { .address = "127.0.0.1:5" }, 7, true },
     /* a gateway */
     { 'G',
       { "10.0.0.9:5", .has_certificate = true, .is_node = true, .is_gateway = true, .name = "g" },

@@ -372,7 +372,12 @@ err_t pd_users_remove(struct pd_users *u, struct bytes name, struct err *e)
 {
     struct pd_user *user = NULL;
     err_t rc = find_user(u, name, &user, e);
-    if (rc == ERR_OK && u->count > 1) /* the only user may be removed: then no rights are checked */
+    if (rc == ERR_OK && u->count == 1)
+        rc = err_set(e, ERR_FAILED_PRECONDITION,
+                     "\"%.*s\" is the last user, and without users nobody's rights are checked: if "
+                     "you want that, run flotilla cluster open",
+                     (int)name.len, (const char *)name.data);
+    if (rc == ERR_OK)
         rc = check_last_admin(u, user, e);
     if (rc != ERR_OK)
         return rc;

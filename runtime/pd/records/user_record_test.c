@@ -47,7 +47,7 @@ TEST(user_first_one_is_the_administrator_and_others_have_no_rights)
     pd_users_free(&u);
 }
 
-TEST(user_last_administrator_stays_while_there_are_others)
+TEST(user_last_administrator_stays)
 {
     struct pd_users u;
     struct err e = { 0 };
@@ -56,8 +56,9 @@ TEST(user_last_administrator_stays_while_there_are_others)
     CHECK_CONTAINS(e.msg, "only administrator");
     CHECK_EQ(pd_users_revoke(&u, BYTES("anna"), PD_RIGHT_ADMIN, NULL, &e), ERR_FAILED_PRECONDITION);
     CHECK_OK(pd_users_remove(&u, BYTES("bob"), &e), e);
-    CHECK_OK(pd_users_remove(&u, BYTES("anna"), &e), e);
-    CHECK_EQ(u.count, 0);
+    CHECK_EQ(pd_users_remove(&u, BYTES("anna"), &e), ERR_FAILED_PRECONDITION);
+    CHECK_CONTAINS(e.msg, "flotilla cluster open");
+    CHECK_EQ(u.count, 1);
     pd_users_free(&u);
 }
 

@@ -57,11 +57,11 @@ static void try_again(struct pd_user_writer *w, err_t rc, const struct err *e)
 /* Only administrators and trusted callers may change users. While there are no users, anybody may create the first one,
  * who becomes the administrator. This user must have the caller's own name: otherwise the caller would have no
  * rights afterwards. */
-static err_t check_caller(const struct pd_users *u, const struct pd_change *c, struct err *e)
+err_t pd_users_check_caller(const struct pd_users *u, const struct pd_change *c, struct err *e)
 {
-    if (c->is_trusted)
+    if (c->is_trusted || (c->is_local && u->count == 0))
         return ERR_OK;
-    const struct pd_user *caller = pd_users_find(u, c->by);
+    const struct pd_user *caller = c->is_local ? NULL : pd_users_find(u, c->by);
     if (u->count == 0 && c->kind == PD_CHANGE_CREATE && !bytes_equal(c->by, c->name))
         return err_set(
             e, ERR_FAILED_PRECONDITION,
@@ -102,7 +102,7 @@ static err_t import_users(struct pd_users *u, const struct pd_change *c, struct 
     if (rc != ERR_OK)
         return rc;
     const struct pd_user *caller = pd_users_find(&new, c->by);
-    if (!c->is_trusted && new.count > 0 &&
+    if (!c->is_trusted && !c->is_local && new.count > 0 &&
         (caller == NULL || (caller->rights & PD_RIGHT_ADMIN) == 0))
         rc = c->keeps_caller
                  ? keep_caller(&new, u, c->by, e)
@@ -142,6 +142,9 @@ static err_t change_users(struct pd_users *u, const struct pd_change *c, struct 
         return pd_users_set_password(u, c->name, c->password, e);
     case PD_CHANGE_IMPORT:
         return import_users(u, c, e);
+    case PD_CHANGE_OPEN:
+        pd_users_free(u);
+        break;
     case PD_CHANGE_NONE:
         break;
     }
@@ -179,7 +182,7 @@ static err_t make_batch(struct pd_user_writer *w, const struct pd_change *c, str
     if (c->kind != PD_CHANGE_NONE) {
         rc = pd_users_load(saved, &w->users, e);
         if (rc == ERR_OK)
-            rc = check_caller(&w->users, c, e);
+            rc = pd_users_check_caller(&w->users, c, e);
         if (rc == ERR_OK)
             rc = change_users(&w->users, c, e);
         if (rc == ERR_OK)

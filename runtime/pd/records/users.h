@@ -21,6 +21,7 @@ struct pd_change {
         PD_CHANGE_REVOKE,
         PD_CHANGE_PASSWORD,
         PD_CHANGE_IMPORT, /* sets all users */
+        PD_CHANGE_OPEN,   /* deletes all users */
     } kind;
     struct bytes name; /* of the user to change */
     uint32_t right;    /* enum pd_right; 0: the change is about `grant` */
@@ -34,6 +35,8 @@ struct pd_change {
      * has checked them before may not have received the newest users. */
     struct bytes by;
     bool is_trusted; /* the caller needs no rights, and `by` is ignored */
+    bool
+        is_local; /* the caller has come over loopback without credentials: trusted while there are no users */
     /* Returns true for a dropped namespace. Each change removes the grants to such namespaces. May be NULL. */
     bool (*is_dropped)(const struct pd_change *c, uint32_t ns);
     struct pd_audit_record record;
@@ -45,6 +48,10 @@ struct pd_change {
     const struct pd_users *users;
     struct list node; /* private */
 };
+
+/* Checks whether the caller of a change may make it, as the writer will. */
+MUST_USE err_t pd_users_check_caller(const struct pd_users *users, const struct pd_change *c,
+                                     struct err *e);
 
 struct pd_user_writer;
 /* Creates a writer for the users. It needs a pd_system of its own, because a pd_system allows only one write at a time.

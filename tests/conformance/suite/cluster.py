@@ -42,6 +42,7 @@ class Cluster:
     def __init__(self, program: Path, folder: Path, size: int, config: str = "") -> None:
         self.id = secrets.token_hex(16)
         self.ports = [free_port() for _ in range(size)]
+        self.options: list[str | Path] = []  # of each command
         self._program, self._folder, self._config = program, folder, config
         self._processes: dict[int, asyncio.subprocess.Process] = {}
         self._serving: set[int] = set()
@@ -104,7 +105,7 @@ class Cluster:
         """Runs a command of `flotilla` once. An error that contains `done_if` is no failure."""
         endpoints = ",".join(self.addresses[node] for node in sorted(self._serving))
         code, output, errors = await run(self._program, "-e", endpoints, "--timeout",
-                                         str(_PATIENCE_S * 1000), *words, text=text)
+                                         str(_PATIENCE_S * 1000), *self.options, *words, text=text)
         if code != 0 and not (done_if and done_if in errors):
             raise Broken(f"flotilla {' '.join(words)} has failed: {errors.strip()}")
         return output

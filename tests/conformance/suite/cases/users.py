@@ -33,6 +33,7 @@ async def rights(s: Stage) -> None:
         f"tls = {{ cert_file = [[{node}/node.crt]], key_file = [[{node}/node.key]], "
         f"ca_file = [[{ca}]] }},"))
     s.ns = await s.new_namespace(cluster)
+    cluster.options = ["--certs", await certify(s, "user", "ca", "admin")]
     for user in "admin", "anna", "bob":
         await cluster.insist("user", "create", user, done_if="exists")
     await cluster.insist("user", "password", "bob", text=PASSWORD)
