@@ -121,7 +121,7 @@ for name in shop copy; do
     run 0 anna call -n $name version
     is 2
 done
-for user in dev web anna; do run 0 anna user remove $user; done
+run 0 anna cluster open --yes
 run 0 anna restore "$tmp/backup" --users
 run 0 anna user list
 says 'push shop'
