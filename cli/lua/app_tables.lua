@@ -1,7 +1,6 @@
 -- What the commands for apps do for their tables. The work is done by the procedures of lua/app/tables.
 
 local cli = require 'cli'
-local families = require 'lib.families'
 
 local app_tables = {}
 
@@ -36,53 +35,24 @@ local function declared_in(files) return has_tables(files) and cli.primitive('de
 ---@param declaration string
 ---@param before string?  after a push: the declaration of the revision before
 ---@return string?
----@return table[]? moved  its indexes that get another name or first field
 local function find_misread(namespace, name, declaration, before)
   local page = {}
   repeat
     page = ask(namespace, 'misread', name, declaration, page.after or false, before)
     if page.after then cli.sleep(0, ('Reading the rows of %s'):format(name)) end
   until page.problem or not page.after
-  return page.problem, page.moved
+  return page.problem
 end
 
--- Fails if the new name or first field of an index would take its entries out of a hard rule.
----@param namespace string
----@param from string
----@param to string
----@param lost_field string?
-local function check_rules(namespace, from, to, lost_field)
-  local rules = cli.ask 'app.rules'
-  if not rules then
-    cli.warn('could not read the rules: if one names the index %s, %s', from,
-      lost_field and ('%s must begin with %s'):format(to, lost_field) or ('it must name %s too'):format(to))
-  end
-  for _, rule in ipairs(rules or {}) do
-    local has = {}
-    for _, name in ipairs(rule.indexes or {}) do
-      local pattern, index = name:match '^(%S*) (.*)'
-      has[index] = has[index] or families.matches(pattern, namespace)
-    end
-    if has[from] and lost_field then
-      cli.fail(cli.NO, 'nothing was pushed: the rule "%s" covers the index %s by its first field; let %s begin with %s, or change the rule',
-        rule.name, from, to, lost_field)
-    elseif has[from] and not has[to] then
-      cli.fail(cli.NO, 'nothing was pushed: the rule "%s" covers the index %s, but not %s, which replaces it; name both in the rule first',
-        rule.name, from, to)
-    end
-  end
-end
-
---- Fails if the files would misread a stored row, or take entries out of a rule.
+--- Fails if the files would misread a stored row.
 ---@param namespace string
 ---@param files table[]
 function app_tables.check_push(namespace, files)
   local declared = declared_in(files)
   if not next(declared) or not cli.call('app.regions', { namespace = namespace }).revision then return end -- the push says why
   for name, declaration in pairs(declared) do
-    local problem, moved = find_misread(namespace, name, declaration)
+    local problem = find_misread(namespace, name, declaration)
     if problem then cli.fail(cli.NO, 'nothing was pushed: %s', problem) end
-    for _, index in ipairs(moved or {}) do check_rules(namespace, index.from, index.to, index.lost_field) end
   end
 end
 

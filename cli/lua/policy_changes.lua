@@ -111,12 +111,30 @@ local function announce_trial(given, number)
   end
 end
 
+--- Sets `loosen_rules` in the arguments of a change if the user consents. Without that, the PD leader refuses a change that
+--- needs it, and names the option.
+---@param given table
+---@param verb string
+---@param arguments table
+local function ask_consent(given, verb, arguments)
+  arguments.loosen_rules = given.loosen_rules or nil
+  if given.loosen_rules or given.yes or not cli.is_interactive() then return end
+  local question = { check_only = true }
+  for name, value in pairs(arguments) do question[name] = value end
+  local loosens = (cli.ask(verb, question) or {}).loosens
+  if not loosens then return end
+  cli.warn('this allows data where it is forbidden now: %s', loosens)
+  history.ask(('Loosen the hard rules of %s?'):format(cli.endpoint), 'nothing was changed')
+  arguments.loosen_rules = true
+end
+
 --- Makes a new revision, and reports which nodes run it. Fails if its plans do.
 ---@param given table
 ---@param verb string
 ---@param arguments table
 ---@param is_waived? boolean  the user has asked for the change although it may have problems
 local function commit(given, verb, arguments, is_waived)
+  ask_consent(given, verb, arguments)
   local known, ends_trial = find_failures(), verb ~= 'policy.rollback' and not given.trial and find_trial(cli.ask)
   local number, result = history.commit(POLICY, verb, arguments)
   if ends_trial then cli.warn('this has ended the trial of revision %d: no guard will undo that change', number - 1) end
@@ -274,6 +292,14 @@ function changes.rollback(given)
       old.back, old.baseline)
   end
   commit(given, given.folders and 'policy.push' or 'policy.rollback', arguments)
+end
+
+---@param given table
+---@return integer exit_code
+function changes.adopt(given)
+  local arguments = {}
+  ask_consent(given, 'policy.adopt', arguments)
+  return cli.run('policy.adopt', arguments)
 end
 
 ---@param words string[]

@@ -8,10 +8,10 @@
 #include <unistd.h>
 
 #include "base/must.h"
-#include "base/value_msgpack.h"
 #include "config/load.h"
 #include "new_file.h"
 #include "script/app.h"
+#include "script/declared.h"
 #include "script/script.h"
 #include "uv/world.h"
 
@@ -65,26 +65,9 @@ int policy_files_declared_tables(struct cli *cli, const struct value *list, stru
     config_defaults(&defaults);
     const struct script_app_limits limits = { .instructions = defaults.procedures.instructions,
                                               .memory_bytes = defaults.procedures.memory_bytes };
-    struct script_app_files *files = NULL;
-    struct script_app *app = NULL;
-    struct value *results = NULL;
-    struct buf result = { 0 };
-    struct script_app_call call = { .procedure = BYTES(".declared_tables"),
-                                    .draft = txn_draft_new((struct txn_source){ 0 }),
-                                    .result = &result };
-    txn_draft_begin(call.draft, &(struct txn_draft_call){ 0 });
-    if (script_app_files_new(list, &files, NULL) == ERR_OK &&
-        script_app_open(files, &limits, &app, &(struct err){ 0 }) == ERR_OK &&
-        script_app_call(app, &call) == ERR_OK &&
-        value_msgpack_decode(buf_bytes(&result), &results, NULL) == ERR_OK)
-        value_put_copy(ret, &results->items[0]);
-    int code = results != NULL ? CLI_OK : policy_files_check_app(cli, list, &defaults);
-    value_free(results);
-    buf_free(&result);
-    txn_draft_free(call.draft);
-    script_app_close(app);
-    script_app_files_release(files);
-    return code;
+    return script_app_declared(list, &limits, ".declared_tables", ret, &(struct err){ 0 }) == ERR_OK
+               ? CLI_OK
+               : policy_files_check_app(cli, list, &defaults);
 }
 
 /* Guards against path traversal. Returns true if a script's name is a relative path, like "lib/args.lua", in which no

@@ -1,5 +1,7 @@
 -- Verbs about the scripts, their rules and their decisions.
 
+local consent = require 'lib.consent'
+
 -- Says in words whether a rule holds.
 ---@param rule table  an item of `rules` in the result of the request policy.rules
 ---@return string
@@ -53,7 +55,8 @@ local function list_rules(_, host)
   local answer = host.call('policy.rules')
   local rows, stores = answer.rules, {}
   for _, rule in ipairs(rows) do
-    rule.status, rule.indexes = status_of(rule) .. (rule.warning and '; warning: ' .. rule.warning or ''), nil
+    rule.warning = rule.warning or rule.flaw
+    rule.status = status_of(rule) .. (rule.warning and '; warning: ' .. rule.warning or '')
     if rule.members then
       local count = rule.members == 0 and 'no namespace yet' or rule.members == 1 and '1 namespace' or rule.members .. ' namespaces'
       rule.scope = ('%s (%s)'):format(rule.scope, count)
@@ -150,9 +153,15 @@ line, and the command exits with 1.
   },
   {
     name = 'policy.adopt', doc = "Puts the PD leader's rules in force, although other nodes have different ones.",
+    args = { consent.ARGUMENT, consent.CHECK_ONLY }, run = function(arguments, host) return consent.call(host, 'policy.adopt', arguments) end,
     command = {
-      summary = "put the PD leader's rules in force, although other nodes have different ones",
-      detail = 'New rules come into force by themselves as soon as all running stores have them.\n',
+      summary = "put the PD leader's rules in force, although other nodes have different ones", options = { consent.OPTION },
+      run = function(_, given) return require('policy_changes').adopt(given) end,
+      detail = [[
+New rules in lua_dir come into force by themselves as soon as all running stores have them, unless they allow data where
+it is forbidden now. Then this command asks on a terminal, and needs --loosen-rules in a script.
+]],
+      examples = { 'flotilla policy adopt', 'flotilla policy adopt --loosen-rules' },
     },
   },
   {

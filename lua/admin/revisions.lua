@@ -1,6 +1,9 @@
 -- Verbs that change the policy of the whole cluster, and show its history. All but policy.diff run on the shipped
 -- scripts, whatever was pushed. Their commands are in cli/lua/policy_changes.lua.
 
+local consent = require 'lib.consent'
+
+local LOOSEN, CHECK_ONLY = consent.ARGUMENT, consent.CHECK_ONLY
 local MESSAGE = { name = 'message', type = 'string', doc = 'why, for the history' }
 local BASE = { name = 'base', type = 'integer', min = 0, doc = 'only if this revision is in force' }
 local NAME = { name = 'name', type = 'string', required = true, doc = 'the script or rule, a dot, and the parameter' }
@@ -12,7 +15,7 @@ local STRICT_GUARDS = { name = 'strict-guards', implies = 'strict',
   doc = 'like --strict, and also for harm that it only warns of, an unfinished preview, or the end of a trial' }
 local SURVIVAL_OPTIONS = {
   MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask if keys would survive less than now' },
-  { name = 'no-preview', doc = 'do not work that out' }, STRICT, STRICT_GUARDS,
+  { name = 'no-preview', doc = 'do not work that out' }, STRICT, STRICT_GUARDS, consent.OPTION,
 }
 local SET_OPTIONS = { TRIAL_OPTION, unpack(SURVIVAL_OPTIONS) }
 
@@ -40,7 +43,7 @@ local function set(arguments, host)
   if arguments.trial_ms and host.call('policy.history').is_on_trial == nil then
     error('the trial of a parameter needs cluster version 7: upgrade all stores, and run flotilla cluster finalize', 0)
   end
-  return host.call('policy.set', arguments)
+  return consent.call(host, 'policy.set', arguments)
 end
 
 --- Runs policy.push. A PD leader of an earlier version would ignore the trial.
@@ -50,7 +53,7 @@ local function push(arguments, host)
   if arguments.trial_ms and not host.call('policy.rules').guards then
     error('a trial needs cluster version 6: upgrade all stores, and run flotilla cluster finalize', 0)
   end
-  return host.call('policy.push', arguments)
+  return consent.call(host, 'policy.push', arguments)
 end
 
 ---@type kv.Verb[]
@@ -60,16 +63,21 @@ return {
     args = {
       { name = 'files', type = 'table', doc = "a list of { name, text }; none: the nodes' own folders" },
       { name = 'params', type = 'table', required = true, doc = 'all parameters that are set, by their names' }, BASE, MESSAGE, TRIAL,
+      LOOSEN, CHECK_ONLY,
+      { name = 'restored', type = 'boolean', doc = 'the files come from a backup: what a push now refuses in them only raises an alert' },
     },
     command = {
       summary = "make a folder the cluster's policy", arguments = 'DIR', run = in_program 'push',
       options = {
         MESSAGE_OPTION, { name = 'yes', letter = 'y', doc = 'do not ask, and push even if the preview finds a problem' },
-        { name = 'no-preview', doc = 'do not work out what will move' }, STRICT, STRICT_GUARDS, TRIAL_OPTION,
+        { name = 'no-preview', doc = 'do not work out what will move' }, STRICT, STRICT_GUARDS, TRIAL_OPTION, consent.OPTION,
       },
       detail = [[
 Shows what differs and what will move, and asks on a terminal. Then every node loads the folder's scripts instead of
 those in its lua_dir. Parameters that were set stay. A refused push changes nothing.
+
+A push that allows data where a hard rule forbids it now asks a question of its own. In a script it needs
+--loosen-rules; --yes is not enough.
 ]],
       examples = { "flotilla policy push policy -m 'keep EU data in the EU'", 'flotilla policy push policy --trial 30m' },
     },
@@ -77,7 +85,7 @@ those in its lua_dir. Parameters that were set stay. A refused push changes noth
   {
     name = 'policy.set', doc = 'Sets a parameter of the policy for the whole cluster.', run = set,
     example = 'policy.set name=repair.replicas value=5',
-    args = { NAME, { name = 'value', type = 'any', required = true, doc = 'its value' }, MESSAGE, TRIAL },
+    args = { NAME, { name = 'value', type = 'any', required = true, doc = 'its value' }, MESSAGE, TRIAL, LOOSEN, CHECK_ONLY },
     command = {
       summary = 'set a parameter for the whole cluster', run = in_program 'set', options = SET_OPTIONS,
       detail = [[
@@ -87,18 +95,19 @@ ends with _ms or _bytes also takes a unit. `policy list` and `policy rules -o js
       examples = {
         'flotilla policy set repair.replicas 5', 'flotilla policy set placement.max_down_ms 10m',
         'flotilla policy set split.max_bytes 32MiB --trial 30m',
-        [[flotilla policy set rules.eu.zones '["fra","ams"]' -m 'Amsterdam is open']],
+        [[flotilla policy set rules.eu.zones '["fra","ams"]' --loosen-rules -m 'Amsterdam is open']],
       },
     },
   },
   {
     name = 'policy.unset', request = 'policy.set', doc = "Returns a parameter to its value in the nodes' configs, or its default.",
-    example = 'policy.unset name=repair.replicas', args = { NAME, MESSAGE, TRIAL }, run = set,
+    example = 'policy.unset name=repair.replicas', args = { NAME, MESSAGE, TRIAL, LOOSEN, CHECK_ONLY }, run = set,
     command = { summary = 'return a parameter to its configured value', options = SET_OPTIONS, run = in_program 'unset' },
   },
   {
     name = 'policy.rollback', doc = 'Undoes the last change of the policy, or restores a revision.',
-    args = { { name = 'to', type = 'integer', min = 0, doc = 'the revision to restore' }, BASE, MESSAGE },
+    args = { { name = 'to', type = 'integer', min = 0, doc = 'the revision to restore' }, BASE, MESSAGE, LOOSEN, CHECK_ONLY },
+    run = function(arguments, host) return consent.call(host, 'policy.rollback', arguments) end,
     command = {
       summary = 'undo the last change of the policy', run = in_program 'rollback',
       options = {

@@ -247,6 +247,10 @@ local function check_policy(add, cluster)
       pause.repairs_paused and 'Lost replicas are not replaced either. To end the pause:' or 'Repairs go on. To end the pause:',
       'policy resume')
   end
+  if is_set(cluster.scripts_flaw) then
+    add('warning', ('The policy runs as before, but has a mistake for which a push is refused: %s.'):format(cluster.scripts_flaw),
+      'Correct the file, and check the folder:', 'help policy check')
+  end
   if is_set(rules.rolled_back) then
     add('error', ('The policy was rolled back, because %s.'):format(rules.rolled_back),
       'Push a corrected policy, or confirm the rollback:', 'policy rollback')
@@ -291,6 +295,9 @@ local function check_rules(add, all)
   local other, shown = (all.other_rules_on or {})[1], 0
   if is_set(all.held) and is_set(all.rolled_back) then
     add('warning', ('The hard rules of the undone revision stay in force: %s.'):format(all.held), 'To see them:', 'policy rules')
+  elseif all.awaits_consent then
+    add('warning', ('New rules are not in force: %s.'):format(all.held), 'The earlier rules hold meanwhile. Only to give them up:',
+      'policy adopt --loosen-rules')
   elseif is_set(all.held) then
     add('warning', ('New rules are not in force: %s.'):format(all.held), 'The earlier rules hold meanwhile:', 'policy rules')
   elseif other then
@@ -302,6 +309,11 @@ local function check_rules(add, all)
       local example = tostring(rule.example or 0)
       add('warning', ('Rule %s cannot hold%s: %s.'):format(rule.name, example ~= '0' and ' for region ' .. example or '', rule.problem),
         'No replica moves to a store that a rule forbids:', 'policy rules')
+      shown = shown + 1
+    end
+    if is_set(rule.flaw) and shown < RULES_SHOWN then
+      add('warning', ('Data may reach stores that rule %s is meant to forbid: %s.'):format(rule.name, rule.flaw),
+        'The rule works as before, but a push of it is refused. Correct it:', 'policy rules')
       shown = shown + 1
     end
   end

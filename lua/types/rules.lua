@@ -33,9 +33,9 @@
 ---@field to? string the first key after the scope
 ---@field table? string in place of keys: the rows and indexes of this table of the namespace's app
 ---@field tenant? kv.KeyPart with `table`: only the rows whose key begins with this part
----@field indexes? string[] with `tenant`: also its entries in these indexes, which begin with the same field
+---@field indexes? string[] with `tenant`: also its entries in these indexes. With may_hold: all the table's, and each begins with the tenant
 
----@alias kv.Allows fun(store: kv.RuleStore, params: table): any, string? true if the store is allowed; else a reason may follow
+---@alias kv.Allows fun(store: kv.RuleStore, params: table): boolean?, string? true if the store is allowed; else a reason may follow
 ---@alias kv.Prefers fun(store: kv.RuleStore, params: table, context: kv.RuleContext): number|boolean|nil a score: higher is better
 
 ---@class kv.Rule what a file of rules/ returns, alone or in a list (docs/reference/policies.md)

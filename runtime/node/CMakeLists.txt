@@ -16,7 +16,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           commands/admin.c commands/capture.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
           commands/script_api.c commands/requests.c commands/store_commands.c commands/table.c commands/policy_view.c
-          commands/cluster_write_stop.c commands/cluster_limit.c commands/policy_commands.c commands/region_check.c
+          commands/cluster_write_stop.c commands/cluster_limit.c commands/policy_commands.c commands/region_check.c commands/change_checks.c
           dispatcher/dispatcher.c
           drop/drop.c drop/purge.c
           eventual/eventual.c eventual/function.c eventual/leader_merge.c eventual/merge.c
@@ -29,7 +29,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           monitoring/day.c monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c monitoring/tenants.c monitoring/top.c
           procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/credit.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
-          procedure/region_apps.c procedure/settle.c procedure/spread.c procedure/trace.c
+          procedure/region_apps.c procedure/settle.c procedure/spread.c procedure/indexes.c procedure/trace.c
           procedure/downloads.c procedure/polls.c procedure/probe.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/accounts.c redis/memory.c redis/output.c
           redis/caller.c redis/client.c redis/commands.c redis/conn.c redis/get.c redis/group.c redis/pubsub.c redis/redis.c redis/resp.c redis/run.c

@@ -60,8 +60,13 @@ struct pd_rules_state {
     bool offered; /* a plan of this session has brought the table of this node's scripts */
     bool
         adopt; /* the next one that a plan brings replaces `table`, whatever the other stores have */
-    char held[256];     /* why the last one that a plan has brought is not in force; "": it is */
+    char held[512];     /* why the last one that a plan has brought is not in force; "": it is */
     struct value unmet; /* pd_plan.unmet_rules of the last plan, if that has brought `table` */
+    /* consent.c */
+    bool may_loosen;         /* with `adopt`: that table has consent */
+    char loosens[300];       /* in what the last one loosens `table`, if it lacks consent */
+    uint64_t offered_digest; /* of that one */
+    uint64_t spent_consent;  /* the stamp of the revision whose consent was used */
 };
 
 /* The revisions of the policy, or of an app (revisions.h). */
@@ -74,6 +79,9 @@ struct pd_history {
     bool is_writing; /* `next`, or else the removal, is in the write that is under way */
     bool is_dropped; /* its rows are to be removed */
     bool is_marked;  /* the last item has got `is_spread`, which its row lacks */
+    /* tenant_indexes.c: the indexes of the app's revision with this stamp */
+    struct value indexes;
+    uint64_t indexes_stamp;
 };
 
 struct pd_apps {
@@ -145,7 +153,7 @@ struct pd {
     struct logger *log;
     struct pd_system system;
     struct pd_policy policy, trials; /* `trials`: as set by pd_revisions_try_with() */
-    bool has_policy, stopped;
+    bool has_policy, stopped, waives_consent;
     struct pd_config config;
     struct pd_store *config_stores; /* copy of config.stores */
 
@@ -345,6 +353,10 @@ void pd_shares_exchange(struct pd *pd, uint64_t store, struct bytes heartbeat,
 /* Adds the field `quotas` to the description of the rules. */
 void pd_shares_describe(const struct pd *pd, struct value *rules);
 void pd_shares_end(struct pd *pd);
+
+/* consent.c: checks that a plan's table has consent, if it needs that; notes that it comes into force. */
+MUST_USE err_t pd_consent_check_offer(struct pd *pd, const struct pd_rules *table, struct err *e);
+void pd_consent_spend(struct pd *pd, const struct pd_rules *table);
 
 /* enforce.c: puts the table in `row` in force, if it is new and may replace the present one. Returns true if it did. */
 bool pd_enforce_offer(struct pd *pd, struct bytes row);

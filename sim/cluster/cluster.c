@@ -12,6 +12,7 @@
 #include "first_config.h"
 #include "node/evidence.h"
 #include "node/heat.h"
+#include "pd/consent.h"
 #include "sim_invariants/invariants.h"
 #include "sim_storm/limits.h"
 #include "sim_storm/promise.h"
@@ -458,6 +459,8 @@ static err_t open_node(struct machine *m, struct err *e)
     m->inquires = rc == ERR_UNAVAILABLE;
     if (rc != ERR_OK)
         return start_failed(m, rc, e);
+    if (m->cluster->config.scripts && !m->cluster->config.needs_consent)
+        pd_consent_waive(node_pd(m->node));
     if (m->day_limits.bytes != 0)
         node_heat_day(m->node)->limits = m->day_limits;
     invariants_watch(m->cluster->config.invariants, m->world, node_regions(m->node));

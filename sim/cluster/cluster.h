@@ -35,6 +35,7 @@ struct sim_cluster_config {
     uint32_t sessions_max; /* exactly-once clients that a region remembers; 0: the default */
     uint32_t version;      /* of the cluster, until its upgrade is finalized; 0: the newest */
     bool scripts;          /* nodes run the Lua policies; false: the built-in policy */
+    bool needs_consent;    /* with `scripts`: looser hard rules need it, as on real nodes */
     bool gateway;          /* there is one besides the nodes: sim_cluster_gateway() */
     bool redis;            /* nodes serve the namespace "redis" with that protocol */
     struct buf *printed;   /* receives what the policies of all nodes print; NULL: nothing does */

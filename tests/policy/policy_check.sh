@@ -28,8 +28,12 @@ check 1 "isolate = 'rack', may_learn = function() end, may_hold = function(s) re
 errs 'did you mean store.labels.zone?'
 check 1 'prefer_leader = function() while true do end end'
 errs 'rules/eu.lua:1: a hook may use a quarter of policy.instructions'
-check 0 'may_lead = function() return 0 end'
-says 'may_lead returns a number instead of true or false'
+check 1 'may_lead = function() return 0 end'
+errs 'may_lead returns a number instead of true or false'
+check 1 'may_hold = function(s) return s.labels.eu end'
+errs 'may_hold returns a string instead of true or false'
+check 1 "may_hold = function(s) return s.labels.site:match '^eu%-' end"
+errs 'may_hold returns a string instead of true or false'
 check 1 'split_key = function() return 1 end'
 errs 'split_key must return a key'
 check 1 "split_at = function() return { 'us/' } end"

@@ -154,44 +154,17 @@ local function doubtful_fields(new, old, stored_fields)
   return names
 end
 
----@class flotilla.MovedIndex  its entries may leave the scope of a rule, which is a name and a tenant
----@field from string
----@field to string
----@field lost_field? string  the first one, which was the tenant
-
--- Returns the indexes that a new declaration gives another name, or another first field than the key has.
----@param t flotilla.TableSchema
----@param indexes table<string, flotilla.IndexState>  the new ones
----@return flotilla.MovedIndex[]?
-local function moved(t, indexes)
-  local found, is_old = {}, {}
-  for _, old in ipairs(t.indexes) do is_old[old.name] = true end
-  local function note(old, name)
-    local first = indexes[name].fields[1]
-    local lost_field = first ~= old.fields[1] and first ~= t.key[1] and old.fields[1] or nil
-    if lost_field or name ~= old.name then found[#found + 1] = { from = old.path, to = t.name .. '.' .. name, lost_field = lost_field } end
-  end
-  for _, old in ipairs(t.indexes) do
-    if indexes[old.name] then note(old, old.name) end
-    for name, new in pairs(indexes[old.name] and {} or indexes) do
-      if not is_old[name] and replaced.resembles(new, old) then note(old, name) end
-    end
-  end
-  return found[1] and found
-end
-
 --- Looks at a page of the rows of a table, unless its new declaration surely fits them.
 ---@param tx flotilla.Tx
 ---@param name string
 ---@param declaration string  as from `.declared_tables`
 ---@param after string?
 ---@param before string?  after a push: the declaration of the revision before, which may have written until then
----@return { problem: string?, after: string?, moved: flotilla.MovedIndex[]? }
+---@return { problem: string?, after: string? }
 function reports.misread(tx, name, declaration, after, before)
   if pcall(redis.call, 'PING') then return { problem = 'tables need a namespace of the mode txn, and this one has the mode redis' } end
   local new, old, report = json.decode(declaration), before and json.decode(before) or schema.of_app()[name], {}
   local names = doubtful_fields(new, old, before and {} or state.load(tx, name).fields)
-  report.moved = old and not before and moved(old, new.indexes or {}) or nil
   local as_index = schema.index(name, '', { fields = new.key, unique = true })
   local has_other_key = not old or table.concat(old.key, ',') ~= table.concat(new.key, ',')
   if not names[1] and not has_other_key then return report end

@@ -32,7 +32,7 @@ local FAMILIES_OBEYED_BY = { 'lib.rules.hard', 'lib.rules.soft', 'lib.rules.unme
 ---@field from string        the first key, as clients write it
 ---@field to? string         nil: up to the end of the namespace
 ---@field text string        for people
----@field indexes? string[]  that it names, as NAMESPACE TABLE.INDEX
+---@field tenant_tables? string[]  the prefixes of the tables whose tenants it names
 ---@field bounds kv.Bounds    of its keys, as lib/rules/keys_of.lua writes them
 --- Only if it is more than one range; the fields above are then those of the first part. Of the whole cluster: what is left out.
 ---@field parts? kv.ScopePart[]
@@ -118,17 +118,21 @@ local function check_fields(rule, owner, given, fields)
   end
 end
 
+---@class kv.TableScope: kv.RuleScope
+---@field tenant_table? string  the prefix of the table's rows, if the scope names a tenant
+
 -- Returns the scope of a table, or of a tenant in it, with its `prefixes`. Rows have the keys (TABLE, ...), and the
 -- entries of an index (TABLE.INDEX, ...).
 ---@param given kv.RuleScope
----@return kv.RuleScope
+---@return kv.TableScope
 local function with_prefixes(given)
   local name = assert(given.table)
   local tenant = given.tenant == nil and '' or encode_parts(given.tenant)
   local prefixes = { encode_parts(name) .. tenant }
   for i, index in ipairs(given.indexes or {}) do prefixes[i + 1] = encode_parts(name .. '.' .. index) .. tenant end
   if given.tenant == nil then prefixes[2] = encode_parts(name .. '.'):sub(1, -3) end -- without the end of the string
-  return { namespace = given.namespace, table = name, indexes = given.indexes, prefixes = prefixes }
+  return { namespace = given.namespace, table = name, indexes = given.indexes, prefixes = prefixes,
+    tenant_table = given.tenant ~= nil and encode_parts(name) or nil }
 end
 
 -- Returns the scopes in `scope` or `except` as a list.

@@ -51,7 +51,8 @@ local PEERS_MAX = 9
 ---@field warning? string    a likely mistake in one of its hooks
 ---@field keeps_answers? true  a hook fails, so some answers are those of the table before
 ---@field params? table
----@field indexes? string[]  those of its scope, if it has may_hold. A push of an app must not rename them
+---@field flaw? string       a mistake for which a push is refused (runtime/script/policy/flaws.h)
+---@field tenant_tables? string[]  those of its scope, if it has may_hold (runtime/pd/plan/tenant_indexes.h)
 ---@field members? integer   of its family, that this row covers; only if `scope` has a pattern
 ---@field family? kv.Family  its scope, if that has patterns. A rollback compares it, so that it loosens nothing for future members
 ---@field names? string[]    the namespaces that any other scope names, if it forbids stores (lib/rules/retained.lua)
@@ -176,7 +177,7 @@ end
 local function make_row(rule, stores)
   local given, params = rule.given, values_of(rule.given.params)
   local row = { name = rule.name, scope = rule.scope.text, family = rule.scope.family, reasons = {},
-    indexes = rule.given.may_hold and rule.scope.indexes,
+    tenant_tables = rule.given.may_hold and rule.scope.tenant_tables,
     voters = given.voters, learners = areas.of(given) and 'all' or given.learners, isolate = given.isolate,
     params = given.params and params, max_per = given.max_per }
   local limits = counts.limits(given)

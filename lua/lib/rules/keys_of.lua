@@ -71,16 +71,14 @@ local function parts_of(bounds)
 end
 
 ---@param list kv.RuleScope[]
----@return string[]?  the indexes that the scopes name, as NAMESPACE TABLE.INDEX
-local function indexes_of(list)
-  local names, has = {}, {}
+---@return string[]?  the prefixes of the tables whose tenants the scopes name
+local function tenant_tables_of(list)
+  local prefixes, has = {}, {}
   for _, given in ipairs(list) do
-    for _, index in ipairs(given.indexes or {}) do
-      local name = ('%s %s.%s'):format(given.namespace, given.table, index)
-      if not has[name] then names[#names + 1], has[name] = name, true end
-    end
+    local prefix = (given --[[@as kv.TableScope]]).tenant_table
+    if prefix and not has[prefix] then prefixes[#prefixes + 1], has[prefix] = prefix, true end
   end
-  return names[1] and names
+  return prefixes[1] and prefixes
 end
 
 ---@param included kv.RuleScope[]  none: the whole cluster
@@ -95,5 +93,5 @@ return function(included, excluded, quote)
   if not included[1] then return { from = '', text = text, bounds = bounds, parts = excluded[1] and parts_of(left_out) } end
   local parts = parts_of(bounds)
   return parts[1] and { namespace = parts[1].namespace, from = parts[1].from, to = parts[1].to, text = text, bounds = bounds,
-    parts = bounds[3] and parts, indexes = indexes_of(included) }
+    parts = bounds[3] and parts, tenant_tables = tenant_tables_of(included) }
 end

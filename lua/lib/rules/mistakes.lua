@@ -1,6 +1,6 @@
 -- flotilla: lib/rules/mistakes.lua
--- Finds the mistakes in hooks that raise no error: an answer that is no boolean, and a misspelt label or flag. They are
--- warnings, because such a hook may do what its author wants.
+-- Finds the mistakes in hooks that raise no error: an answer that is no boolean, and a misspelt label or flag. The first is a
+-- flaw (runtime/script/policy/flaws.h). The second is a warning, because such a hook may do what its author wants.
 local files = require 'lib.rules.files'
 
 local mistakes = {}
@@ -40,8 +40,8 @@ end
 function mistakes.to_boolean(rule, hook, answer)
   if answer == nil or type(answer) == 'boolean' then return answer == true end
   if not odd_answers[rule.name] then
-    odd_answers[rule.name] = ('%s: %s returns a %s instead of true or false: 0 forbids a store, and any other value allows it')
-      :format(rule.where(hook), hook, type(answer))
+    odd_answers[rule.name] = ('%s: %s returns a %s instead of true or false: 0 forbids a store, and any other value allows it, even '
+      .. "the text 'false'. Return a comparison, such as store.labels.ssd == 'true' or x ~= nil"):format(rule.where(hook), hook, type(answer))
   end
   return answer ~= 0
 end
@@ -95,7 +95,7 @@ local function describe_absent(read, names)
     SINGULAR[read.kind], (read.name:gsub('[%c"]', '?')), meant and ('did you mean %s?'):format(meant) or 'see `flotilla store list`')
 end
 
---- Makes a table of hard rules with `tabulate`, which asks hooks about these stores, and sets `warning` in its rows.
+--- Makes a table of hard rules with `tabulate`, which asks hooks about these stores, and sets `warning` and `flaw` in its rows.
 ---@param stores kv.RuleStore[]  they get copies of their labels and flags
 ---@param tabulate fun(): kv.RuleTable
 ---@return kv.RuleTable
@@ -111,7 +111,9 @@ function mistakes.find(stores, tabulate)
     end
   end
   local saved = tabulate()
+  local flaws = 0
   for _, row in ipairs(saved.rules) do
+    if not done[row.name] and flaws < WARNINGS_MAX and odd_answers[row.name] then row.flaw, flaws = odd_answers[row.name], flaws + 1 end
     if not done[row.name] and count < WARNINGS_MAX and (odd_answers[row.name] or absent[row.name]) then
       local texts = { odd_answers[row.name] }
       for _, read in ipairs(absent[row.name] or {}) do texts[#texts + 1] = describe_absent(read, names) end

@@ -52,8 +52,4 @@ too. To drop a table, remove it from tables.lua, push, and then run this command
       examples = { 'flotilla app truncate sessions -n shop' },
     },
   },
-  {
-    name = 'app.rules', request = 'policy.rules', command = false, doc = 'The rules in force, with the indexes that they name.',
-    run = function(_, host) return host.call('policy.rules').rules end,
-  },
 }

@@ -8,6 +8,7 @@
 
 #include "monitoring/region_health.h"
 #include "node_int.h"
+#include "pd/consent.h"
 #include "pd/align.h"
 #include "pd/check_proposal.h"
 #include "pd/paused.h"
@@ -321,8 +322,19 @@ NODE_CLUSTER_COMMAND(release)
 /* Puts the rules of the PD leader in force, whatever rules the other stores have. */
 NODE_CLUSTER_COMMAND(adopt)
 {
-    (void)arguments, (void)durable;
+    const char *loosens = pd_consent_awaited(n->pd);
+    bool consents = value_get_bool(arguments, "loosen_rules", false);
+    (void)durable;
     value_put_map(ret);
+    if (value_get_bool(arguments, "check_only", false)) {
+        if (loosens[0] != '\0')
+            value_set_text(ret, "loosens", loosens);
+        return ERR_OK;
+    }
     value_set_u64(ret, "rules_of_store", n->node_id);
-    return pd_adopt_rules(n->pd, e);
+    err_t rc =
+        loosens[0] != '\0' && !consents ? pd_consent_refuse(loosens, e) : pd_adopt_rules(n->pd, e);
+    if (rc == ERR_OK && consents)
+        pd_consent_give_to_adopted(n->pd);
+    return rc;
 }

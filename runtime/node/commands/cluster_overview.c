@@ -11,6 +11,7 @@
 #include "pd/flags.h"
 #include "pd/stores.h"
 #include "pd/version.h"
+#include "script/flaws.h"
 #include "script/periodic.h"
 #include "web/alerts.h"
 
@@ -106,6 +107,8 @@ NODE_CLUSTER_COMMAND(overview)
         put_store(value_add(stores), n->pd, &view.stores[s]);
     pd_describe_moves(n->pd, MOVES_MAX, value_set(ret, "moves"));
     pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), value_set(ret, "rules"));
+    if (n->scripts != NULL && script_flaws_of_host(n->scripts)[0] != '\0')
+        value_set_text(ret, "scripts_flaw", script_flaws_of_host(n->scripts));
     script_periodic_describe(n->scripts, value_set(ret, "periodic"));
     pd_damping_describe(n->pd, PAUSED_MAX, value_set(ret, "paused"));
     rc = node_cluster_namespaces(n, NULL, value_set(ret, "namespaces"), durable, e);

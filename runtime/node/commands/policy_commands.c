@@ -4,8 +4,10 @@
 
 #include "base/hlc.h"
 #include "base/must.h"
+#include "change_checks.h"
 #include "dispatcher/dispatcher.h"
 #include "parts.h"
+#include "pd/consent.h"
 #include "pd/pause.h"
 #include "pd/revisions.h"
 #include "pd/version.h"
@@ -21,6 +23,8 @@ struct change {
     struct value content;       /* the answer to policy.draft */
     struct value files, before; /* of an app: those to save; the last revision that had any */
     struct node_app_notes notes;
+    struct node_change_check check;
+    bool is_only_checked, is_restore;
     struct pd_wait wait;
 };
 
@@ -36,7 +40,10 @@ static bool lacks_history(const struct change *c)
 static void end_change(struct change *c, err_t rc)
 {
     value_put_map(c->request->result);
-    value_set_number(c->request->result, "revision", (double)pd_revision_number(c->draft));
+    if (!c->is_only_checked)
+        value_set_number(c->request->result, "revision", (double)pd_revision_number(c->draft));
+    else if (c->check.loosens.code != ERR_OK)
+        value_set_text(c->request->result, "loosens", c->check.loosens.msg);
     if (lacks_history(c))
         value_put_copy(value_set(c->request->result, "needs_history"), &c->notes.snapshot_file);
     if (c->notes.kept.len > 0)
@@ -80,7 +87,17 @@ static void save_change(void *user, err_t rc, const char *why)
         end_change(c, rc);
 }
 
-/* A push has a preview, and a rollback must always be possible. So only a parameter gets a trial plan. */
+static void policy_checked(void *user, err_t rc, const char *why)
+{
+    struct change *c = user;
+    if (rc == ERR_OK && c->is_only_checked)
+        end_change(c, ERR_OK);
+    else if (rc == ERR_OK && c->check.loosens.code != ERR_OK && !c->check.consents)
+        end_change(c, pd_consent_refuse(c->check.loosens.msg, &c->request->error));
+    else
+        save_change(c, rc, why);
+}
+
 static void check_ended(void *user, err_t rc, const char *why, uint32_t version)
 {
     struct change *c = user;
@@ -89,10 +106,8 @@ static void check_ended(void *user, err_t rc, const char *why, uint32_t version)
                       : err_set(e, rc, "%s", why);
     if (rc != ERR_OK)
         end_change(c, rc);
-    else if (strcmp(c->request->command->name, "policy.set") == 0)
-        pd_revisions_try(c->node->pd, c->draft, save_change, c);
     else
-        save_change(c, ERR_OK, "");
+        node_change_check_policy(&c->check);
 }
 
 /* Runs policy.push, policy.set and policy.rollback. */
@@ -103,6 +118,13 @@ void node_policy_change(struct node *n, const struct value *arguments,
     *c = (struct change){ .node = n, .request = request, .wait.done = write_ended };
     err_t rc = pd_revisions_draft(n->pd, PD_POLICY, request->command->name + strlen("policy."),
                                   arguments, &c->draft, &request->error);
+    c->is_only_checked = value_get_bool(arguments, "check_only", false);
+    c->check =
+        (struct node_change_check){ .node = n,
+                                    .draft = c->draft,
+                                    .done = policy_checked,
+                                    .user = c,
+                                    .consents = value_get_bool(arguments, "loosen_rules", false) };
     if (rc != ERR_OK)
         end_change(c, rc);
     else if (n->scripts != NULL)
@@ -194,7 +216,13 @@ static void app_check_ended(void *user, err_t rc, const char *why)
 {
     struct change *c = user;
     value_put_copy(value_set(c->draft, "files"), &c->files);
-    save_change(c, rc, why);
+    c->check = (struct node_change_check){
+        .node = c->node, .draft = c->draft, .done = save_change, .user = c
+    };
+    if (rc == ERR_OK && !c->is_restore)
+        node_change_check_app(&c->check);
+    else
+        save_change(c, rc, why);
 }
 
 /* The verb app.import of a node before cluster version 8 sends only its fixed message. */
@@ -228,6 +256,7 @@ void node_app_change(struct node *n, const struct value *arguments,
     struct change *c = must_calloc(1, sizeof *c);
     uint32_t app = 0;
     *c = (struct change){ .node = n, .request = request, .wait.done = write_ended };
+    c->is_restore = strcmp(action, "push") == 0 && is_restore(arguments);
     err_t rc = find_app(n, arguments, &app, &request->error);
     if (rc == ERR_OK && strcmp(action, "push") == 0 && value_get(arguments, "files") == NULL)
         rc = err_set(&request->error, ERR_INVALID_ARGUMENT, "files is missing");
@@ -236,7 +265,7 @@ void node_app_change(struct node *n, const struct value *arguments,
     if (rc != ERR_OK)
         end_change(c, rc);
     else if (value_get(c->draft, "files") != NULL)
-        check_app(c, strcmp(action, "push") == 0 && !is_restore(arguments));
+        check_app(c, strcmp(action, "push") == 0 && !c->is_restore);
     else
         save_change(c, ERR_OK, "");
 }

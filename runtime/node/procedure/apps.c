@@ -144,7 +144,7 @@ static void response_arrived(void *user)
         remove_unlisted(apps);
     if (m->loaded_apps_stamp != m->apps_stamp && !apps->is_fetching)
         env_timer_start(n->env, &apps->timer, 0);
-    node_spread_update(apps->spread);
+    node_spread_update(apps->spread, apps);
 }
 
 static void take_fetched(struct entry *x, struct node_app app, const struct value *files)

@@ -3,7 +3,9 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "indexes.h"
 #include "pd/revisions.h"
+#include "pd/tenant_indexes.h"
 #include "pd/version.h"
 #include "region_apps.h"
 #include "settle.h"
@@ -31,7 +33,7 @@ struct node_spread {
     struct node_txn *txn;
     struct map jobs; /* by namespace; empty on other nodes than the PD leader */
     unsigned running;
-    bool stopped;
+    bool stopped, learns_indexes;
     struct env_timer timer;
 };
 
@@ -145,7 +147,24 @@ static void remove_needless(struct node_spread *s)
     free(gone);
 }
 
-void node_spread_update(struct node_spread *s)
+static void indexes_learned(void *user, err_t rc, const char *why)
+{
+    struct node_spread *s = user;
+    (void)rc, (void)why;
+    s->learns_indexes = false;
+}
+
+/* The PD leader needs the indexes to alert if a stored rule for a tenant leaves one out. */
+static void learn_indexes(struct node_spread *s, struct node_apps *apps)
+{
+    struct pd *pd = s->node->pd;
+    if (s->learns_indexes || !pd_tenant_indexes_matter(pd_rules_in_force(pd)))
+        return;
+    s->learns_indexes = true;
+    node_indexes_learn(s->node, apps, indexes_learned, s);
+}
+
+void node_spread_update(struct node_spread *s, struct node_apps *apps)
 {
     struct node *n = s->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
@@ -174,6 +193,7 @@ void node_spread_update(struct node_spread *s)
     if (s->jobs.count == 0)
         return;
     remove_needless(s);
+    learn_indexes(s, apps);
     env_timer_start(n->env, &s->timer, 0);
 }
 

@@ -9,11 +9,12 @@
 #include "base/value.h"
 
 struct node_txn;
+struct node_apps;
 struct node_spread;
 
 struct node_spread *node_spread_new(struct node_txn *t);
 /* Call it after each response to a heartbeat. */
-void node_spread_update(struct node_spread *s);
+void node_spread_update(struct node_spread *s, struct node_apps *apps);
 void node_spread_stop(struct node_spread *s); /* before node_txn_stop() */
 void node_spread_free(struct node_spread *s); /* after it */
 

@@ -6,7 +6,8 @@
  * 2. If a hook fails, the plan brings no table, so nothing is loosened.
  * 3. Only an administrator's `force` overrides a rule. The region then stays where it is until it is released.
  * 4. Pushed rules come into force at once. An automatic rollback replaces no table that has a hard rule.
- *    That of a guard does, if this allows data on no further store, and changes no number of replicas. */
+ *    That of a guard does, if this allows data on no further store, and changes no number of replicas.
+ * 5. No table allows data on a further store without consent (consent.h). */
 #include "pd_int.h"
 
 #include <stdio.h>
@@ -18,15 +19,24 @@
 #include "base/must.h"
 #include "pd/check_proposal.h"
 #include "pd/survival.h"
+#include "pd/tenant_indexes.h"
 
 #define ID(x)          ((unsigned long long)(x))
 #define SPLIT_RETRY_NS (5000 * MS) /* pause after a split at a boundary that did not happen */
 
 /* ---- The table ---------------------------------------------------------------------------- */
 
-static uint64_t digest_of_table(const struct pd_rules *table)
+const struct pd_rules *pd_rules_in_force(const struct pd *pd)
 {
-    return table != NULL ? table->digest : 0;
+    return pd->rules.table;
+}
+
+err_t pd_rule_find_flaw(const struct pd *pd, const struct pd_rule *rule, struct err *e)
+{
+    struct bytes flaw = value_get_bytes(rule->fields, "flaw", BYTES(""));
+    return flaw.len > 0
+               ? err_set(e, ERR_FAILED_PRECONDITION, "%.*s", (int)flaw.len, (const char *)flaw.data)
+               : pd_tenant_indexes_check_rule(pd, rule, e);
 }
 
 /* Returns true if the store runs, and has not said that its rules have this digest. */
@@ -52,7 +62,7 @@ static bool has_hard_rule(const struct pd_rules *table)
 static bool has_fields_of(const struct value *a, const struct value *b)
 {
     static const char others[] =
-        " name scope params reasons problem prefers_none warning voter learner leader ";
+        " name scope params reasons problem prefers_none warning flaw voter learner leader ";
     for (size_t i = 0; i < a->count; i++) {
         char name[40], word[sizeof name + 2];
         snprintf(name, sizeof name, "%.*s", (int)a->keys[i].len, (const char *)a->keys[i].data);
@@ -120,16 +130,18 @@ static bool may_rollback_restore(const struct pd *pd, const struct pd_rules *tab
 /* Checks whether a table may replace the one in force. */
 static err_t check_replacement(struct pd *pd, const struct pd_rules *table, struct err *e)
 {
-    uint64_t digest = digest_of_table(table);
+    uint64_t digest = pd_rules_digest(table);
     err_t rc = pd_check_version(pd, PD_VERSION_RULES, e);
     if (rc == ERR_OK && table != NULL)
         rc = pd_check_version_of_rules(pd, table->version, e);
-    if (rc != ERR_OK || pd->rules.adopt || digest == digest_of_table(pd->rules.table))
+    if (rc != ERR_OK || digest == pd_rules_digest(pd->rules.table))
         return rc;
-    if (pd_revisions_was_rolled_back(pd) && !may_rollback_restore(pd, table))
+    if (!pd->rules.adopt && pd_revisions_was_rolled_back(pd) && !may_rollback_restore(pd, table))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "an automatic rollback keeps the hard rules: push a corrected policy, or "
                        "run `flotilla policy rollback` to restore the earlier rules too");
+    if ((rc = pd_consent_check_offer(pd, table, e)) != ERR_OK || pd->rules.adopt)
+        return rc;
     for (size_t i = 0; i < pd->stores.count; i++)
         if (has_other_rules(pd, pd->stores.items[i], digest))
             return err_set(e, ERR_FAILED_PRECONDITION,
@@ -185,15 +197,17 @@ bool pd_enforce_offer(struct pd *pd, struct bytes row)
                      "their table has %zu bytes, and only %zu fit into a log entry: raise "
                      "storage.segment_bytes, or use fewer rules",
                      row.len, room);
+    s->loosens[0] = '\0';
     if (is_new && rc == ERR_OK)
         rc = check_replacement(pd, table, &e);
     snprintf(s->held, sizeof s->held, "%s", rc != ERR_OK ? e.msg : "");
-    s->adopt = false;
+    s->adopt = s->may_loosen = false;
     s->offered = true;
     if (!is_new || rc != ERR_OK) {
         pd_rules_free(table);
         return false;
     }
+    pd_consent_spend(pd, table);
     note_allowed_directives(pd);
     pd_enforce_drop_tally(&pd->sliced_views[0].tally);
     pd_enforce_drop_tally(&pd->sliced_views[1].tally);
@@ -477,7 +491,7 @@ static void describe_rule(const struct pd *pd, const struct pd_view *view,
                           struct value *ret)
 {
     static const char *const copied[] = { "name",    "scope",  "problem", "prefers_none",
-                                          "warning", "params", "indexes", "members" };
+                                          "warning", "params", "members" };
     const struct pd_region *first =
         pd_regions_find_by_key(&pd->regions, pd->rules.table->segments[rule->first].from);
     uint64_t example = tally->broken > 0                ? tally->example
@@ -487,6 +501,9 @@ static void describe_rule(const struct pd *pd, const struct pd_view *view,
     for (size_t i = 0; i < sizeof copied / sizeof *copied; i++)
         if (value_get(rule->fields, copied[i]) != NULL)
             value_put_copy(value_set(ret, copied[i]), value_get(rule->fields, copied[i]));
+    struct err flaw = { 0 };
+    if (pd_rule_find_flaw(pd, rule, &flaw) != ERR_OK)
+        value_set_text(ret, "flaw", flaw.msg);
     bool holds = tally->broken == 0 && value_get(rule->fields, "problem") == NULL;
     value_set_bool(ret, "holds", holds);
     value_set_number(ret, "regions", (double)tally->broken);
@@ -505,7 +522,7 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
                        struct value *ret)
 {
     const struct pd_rules_state *s = &pd->rules;
-    uint64_t in_force = digest_of_table(s->table);
+    uint64_t in_force = pd_rules_digest(s->table);
     struct pd_rules_tally *own = view->has_stable_regions ? NULL : pd_enforce_new_tally(view);
     pd_enforce_tally(own, view);
     const struct pd_rules_tally *tally = view->has_stable_regions ? pd->recent_view->tally : own;
@@ -525,6 +542,8 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
         value_set_bool(ret, "awaits_plan", true);
     if (s->held[0] != '\0')
         value_set_text(ret, "held", s->held);
+    if (s->loosens[0] != '\0')
+        value_set_bool(ret, "awaits_consent", true);
     if (pd_revisions_was_rolled_back(pd))
         value_put_bytes(value_set(ret, "rolled_back"),
                         value_get_bytes(pd_revisions_in_force(pd), "message", BYTES("")));

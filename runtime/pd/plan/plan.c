@@ -473,7 +473,7 @@ static void plan_done(void *user, const struct pd_plan *plan)
     /* If other rules come into force, the proposals are outdated. The next plan follows at once. */
     bool is_outdated = plan->rules != NULL && pd_enforce_offer(pd, buf_bytes(plan->rules));
     if (plan->rules == NULL)
-        pd->rules.held[0] = '\0'; /* no table waits */
+        pd->rules.held[0] = pd->rules.loosens[0] = '\0'; /* no table waits */
     /* The soft rules of a plan whose table is not in force are other rules, even if they have the same names. */
     bool knows_unmet =
         plan->unmet_rules != NULL && plan->rules != NULL && pd->rules.held[0] == '\0';

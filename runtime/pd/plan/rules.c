@@ -16,7 +16,7 @@ enum { WHY_BYTES = 128 };
 #define TEXT_OF(b) (int)(b).len, (b).len > 0 ? (const char *)(b).data : "" /* for %.*s */
 #define NONE       ((struct bytes){ 0 })
 #define NOT_RATED  BYTES(" (it is not rated yet)")
-#define ABSENT     SIZE_MAX /* the column of a store that is not in the table */
+#define ABSENT     PD_RULES_ABSENT /* the column of a store that is not in the table */
 
 uint64_t pd_rules_longest_wait_ms(const struct pd_rules *t, uint64_t down_ms)
 {
@@ -56,6 +56,11 @@ static size_t column_of(const struct pd_rules *t, uint64_t store)
     for (size_t left = t->stores->count; left > 1; left -= left / 2)
         low += t->stores->items[low + left / 2].u64 <= store ? left / 2 : 0;
     return low < t->stores->count && t->stores->items[low].u64 == store ? low : ABSENT;
+}
+
+size_t pd_rules_column(const struct pd_rules *t, uint64_t store)
+{
+    return column_of(t, store);
 }
 
 /* Returns true if the store of this column is usable, and may have the duty in the segment. */

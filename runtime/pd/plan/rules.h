@@ -92,6 +92,14 @@ struct pd_rules {
 MUST_USE err_t pd_rules_read(struct bytes row, struct pd_rules **ret, struct err *e);
 void pd_rules_free(struct pd_rules *rules);
 
+static inline uint64_t pd_rules_digest(const struct pd_rules *rules)
+{
+    return rules != NULL ? rules->digest : 0;
+}
+#define PD_RULES_ABSENT SIZE_MAX
+/* Returns the index of a store in `stores`, or PD_RULES_ABSENT. `rules` must not be NULL. */
+size_t pd_rules_column(const struct pd_rules *rules, uint64_t store);
+
 /* Returns the table's `max_down_ms`, the longest that a rule waits for a store, or `down_ms` if that is longer. */
 uint64_t pd_rules_longest_wait_ms(const struct pd_rules *rules, uint64_t down_ms);
 /* Returns the index of the segment that has the key. `rules` must not be NULL. */
@@ -124,3 +132,10 @@ MUST_USE err_t pd_rules_let_leave(const struct pd_rules *rules, const struct pd_
 /* Returns true if a region in the rule's scope is as the rule wants it. */
 bool pd_rules_are_kept(const struct pd_rules *rules, const struct pd_rule *rule,
                        const struct pd_region_view *region);
+
+/* enforce.c. Only for the PD leader. */
+struct pd;
+/* Returns the table in force, which is valid in this turn of the loop. */
+const struct pd_rules *pd_rules_in_force(const struct pd *pd);
+/* Returns ERR_FAILED_PRECONDITION if a rule has a flaw (script/flaws.h) on this cluster. */
+MUST_USE err_t pd_rule_find_flaw(const struct pd *pd, const struct pd_rule *rule, struct err *e);

@@ -202,6 +202,7 @@ static void free_history(struct pd_history *h)
         value_free(h->items[--h->count]);
     value_free(h->next);
     buf_free(&h->next_files);
+    value_put_nil(&h->indexes);
 }
 
 /* ---- Rows of the policy ---- */

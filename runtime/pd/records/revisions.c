@@ -35,6 +35,17 @@ uint32_t pd_revision_app(const struct value *revision)
     return (uint32_t)value_get_u64(revision, "app", PD_POLICY);
 }
 
+static bool has_action(const struct value *revision, const char *action)
+{
+    return bytes_equal(value_get_bytes(revision, "action", BYTES("")), BYTES(action));
+}
+
+bool pd_revision_is_new(const struct value *revision)
+{
+    return has_action(revision, "push") && value_get(revision, "files") != NULL &&
+           !value_get_bool(revision, "is_restored", false);
+}
+
 const struct value *pd_revisions_in_force(const struct pd *pd)
 {
     return pd_history_last(&pd->revisions.history);
@@ -229,6 +240,8 @@ err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
     bool is_push = strcmp(action, "push") == 0, is_set = strcmp(action, "set") == 0;
     if (is_push) {
         put_content(draft, arguments, /* change */ NULL);
+        if (app == PD_POLICY && value_get_bool(arguments, "restored", false))
+            value_set_bool(draft, "is_restored", true);
         if (app != PD_POLICY)
             value_put_map(value_set(draft, "params"));
     } else if (is_set) {
@@ -301,7 +314,8 @@ err_t pd_revisions_check_confirmed(const struct pd *pd, struct err *e)
 struct trial {
     struct pd *pd;
     struct value *rollback; /* the draft of an automatic one; else NULL, and `done` is called */
-    void (*done)(void *user, err_t rc, const char *why);
+    bool is_of_parameter;
+    void (*done)(void *user, err_t rc, const char *why, const struct buf *rules);
     void *user;
 };
 
@@ -360,23 +374,27 @@ static void judge_change(void *user, const struct pd_plan *plan)
     struct bytes error = find_new_error(&t->pd->revisions, plan);
     if (!pd_is_leader(t->pd))
         err_set(&e, ERR_NOT_LEADER, "another store is the PD leader");
-    else if (error.len > 0)
+    else if (t->is_of_parameter && error.len > 0)
         err_set(&e, ERR_SCRIPT,
                 "nothing was changed, because plans would fail on this cluster: %.*s",
                 (int)error.len, (const char *)error.data);
-    t->done(t->user, e.code, e.msg);
+    t->done(t->user, e.code, e.msg, plan->rules);
     free(t);
 }
 
 void pd_revisions_try(struct pd *pd, const struct value *draft,
-                      void (*done)(void *user, err_t rc, const char *why), void *user)
+                      void (*done)(void *user, err_t rc, const char *why, const struct buf *rules),
+                      void *user)
 {
+    const struct trial trial = {
+        .pd = pd, .is_of_parameter = has_action(draft, "set"), .done = done, .user = user
+    };
     if (!pd_is_leader(pd))
-        done(user, ERR_NOT_LEADER, "another store is the PD leader");
+        done(user, ERR_NOT_LEADER, "another store is the PD leader", /* rules */ NULL);
     else if (pd->trials.plan == NULL)
-        done(user, ERR_OK, "");
+        done(user, ERR_OK, "", /* rules */ NULL);
     else
-        begin_trial((struct trial){ .pd = pd, .done = done, .user = user }, draft, judge_change);
+        begin_trial(trial, draft, judge_change);
 }
 
 static void judge_rollback(void *user, const struct pd_plan *plan)
@@ -466,8 +484,10 @@ void pd_revisions_describe(const struct pd *pd, uint32_t app, struct value *ret)
 {
     const struct pd_history *h = pd_history_of(pd, app);
     value_put_map(ret);
-    if (app == PD_POLICY)
+    if (app == PD_POLICY) {
         value_set_bool(ret, "is_on_trial", pd_guards_is_on_trial(pd));
+        value_set_bool(ret, "needs_consent", true);
+    }
     struct value *list = value_set_list(ret, "revisions");
     for (size_t i = h->count; i > 0; i--)
         copy_without(value_add(list), h->items[i - 1], BYTES("params"));

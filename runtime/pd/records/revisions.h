@@ -10,6 +10,8 @@
  *   back          the revision that a person's rollback from this one restores
  *   baseline      only if `back` was replaced on trial: the last accepted revision, which automatic rollbacks restore
  *   trial_ms      for so long a guard may roll it back (plan/guards.c); that rollback has `by_guard`
+ *   is_restored   a push of files that another cluster or a backup has stored
+ *   consent       its hard rules may loosen those before it (plan/consent.h)
  *   params        "script.name" -> value
  *   sets, unsets  the name of the parameter that it has changed; value: the new one, if that is short
  *   digest        names the row !pd|scripts|DIGEST with its files; none: the nodes' folders are in force
@@ -56,10 +58,12 @@ MUST_USE err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *actio
                                   const struct value *arguments, struct value **ret, struct err *e);
 /* Sets the policy that knows pd_view.trial. Without one, no change is tried, and no automatic rollback happens. */
 void pd_revisions_try_with(struct pd *pd, const struct pd_policy *policy);
-/* Makes a plan with a draft, and carries nothing out. `done` gets ERR_SCRIPT if something fails in that plan which
- * does not fail with the revision in force. `draft` must live until then. */
+/* Makes a plan with a draft, and carries nothing out. `done` gets its `rules`, as in struct pd_plan. For a parameter, it
+ * gets ERR_SCRIPT if something fails in that plan which does not fail with the revision in force: a push has a preview
+ * for that, and a rollback must always be possible. `draft` must live until then. */
 void pd_revisions_try(struct pd *pd, const struct value *draft,
-                      void (*done)(void *user, err_t rc, const char *why), void *user);
+                      void (*done)(void *user, err_t rc, const char *why, const struct buf *rules),
+                      void *user);
 /* Adds a copy of a draft. ERR_FAILED_PRECONDITION: another revision came first. ERR_NOT_LEADER. */
 MUST_USE err_t pd_revisions_add(struct pd *pd, const struct value *draft, struct err *e);
 /* Returns true while an added draft waits for its write, which may take more than one pd_wait(). */
@@ -84,5 +88,7 @@ uint64_t pd_revision_stamp(const struct value *revision);
 uint64_t pd_revision_since(const struct value *revision);
 uint64_t pd_revision_baseline(const struct value *revision);
 uint32_t pd_revision_app(const struct value *revision);
+/* Returns true for a push of files that were not stored before. Only that is refused for a flaw (script/flaws.h). */
+bool pd_revision_is_new(const struct value *revision);
 /* Replaces the values in `checks` for which the revision has parameters. */
 void pd_revision_checks(const struct value *revision, struct pd_repair_config *checks);

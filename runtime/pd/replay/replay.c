@@ -6,6 +6,7 @@
 
 #include "base/codec.h"
 #include "base/must.h"
+#include "pd/consent.h"
 #include "pd/align.h"
 #include "pd/check_proposal.h"
 #include "region/region.h"
@@ -289,6 +290,7 @@ struct pd_replay *pd_replay_new(struct env *env, const struct pd_config *config)
     map_init(&r->stores, /* seed */ 1);
     value_put_list(&r->changes);
     r->pd = pd_new(env, /* log */ NULL, &system, /* policy */ NULL, &own);
+    pd_consent_waive(r->pd);
     (void)pd_is_leader(r->pd);           /* begins the PD session, */
     r->pd->session_began -= 60 * SECOND; /* which is not a new one */
     r->pd->version = (struct pd_versions){ STORAGE_VERSION, STORAGE_VERSION, STORAGE_VERSION, 0 };

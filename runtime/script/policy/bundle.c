@@ -8,6 +8,7 @@
 #include "base/amount.h"
 #include "base/must.h"
 #include "base/utf8.h"
+#include "flaws.h"
 #include "sandbox/limit.h"
 #include "lint.h"
 #include "view_objects.h"
@@ -825,8 +826,10 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
         rc = dry_run(b, stop, e);
     if (rc == ERR_OK)
         rc = script_state_run(b->state, stop, find_unused, b, e);
-    if (rc == ERR_OK)
+    if (rc == ERR_OK) {
+        script_flaws_find(b, stop);
         rc = carry_state(b, stop, old, e);
+    }
     if (rc != ERR_OK)
         script_bundle_add_line(b->sources, rc, e);
     return rc;

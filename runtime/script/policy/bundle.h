@@ -29,6 +29,7 @@ struct script_bundle {
     uint64_t check_instructions;
     size_t check_proposals;
     char warning[400]; /* for people: what will not work as the user expects; "": nothing */
+    struct err flaw;   /* the first one (flaws.h); ERR_OK: it has none */
     /* The bundle only stands in for scripts that cannot be loaded: it has verbs and consoles, but its plans fail. */
     bool is_stand_in;
     bool was_judged; /* by its guards; only for the loop thread */

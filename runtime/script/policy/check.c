@@ -260,6 +260,8 @@ err_t script_check(struct env *env, const char *path, const struct script_limits
                                          .required = params };
     if (rc == ERR_OK)
         rc = script_bundle_build(&given, limits, /* stop */ NULL, params, /* old */ NULL, &b, e);
+    if (rc == ERR_OK && b->flaw.code != ERR_OK)
+        rc = err_set(e, b->flaw.code, "%s", b->flaw.msg);
     struct buf periodic = { 0 };
     if (rc == ERR_OK)
         rc = script_periodic_check(b->sources, limits, /* stop */ NULL, &periodic, e);

@@ -186,6 +186,8 @@ static void trial_run(struct script_task *task)
         t->rc = err_set(&t->e, ERR_FAILED_PRECONDITION,
                         "a full copy of earlier scripts has no guards, so it can have no trial: "
                         "keep only the files that you have changed");
+    if (t->rc == ERR_OK && built->flaw.code != ERR_OK && pd_revision_is_new(t->how.revision))
+        t->rc = err_set(&t->e, built->flaw.code, "%s", built->flaw.msg);
     /* Only a push is refused for a wrong job: a rollback must always be possible. */
     if (t->rc == ERR_OK && script_revision_is_pushed(t->how.revision) &&
         bytes_equal(value_get_bytes(t->how.revision, "action", BYTES("")), BYTES("push")))

@@ -252,6 +252,18 @@ static int l_random(lua_State *L)
     return 1;
 }
 
+/* Keeps only the first result of a module, at stack index 3. Notes its name if that drops a table (policy/flaws.h). */
+static void keep_first_result(lua_State *L)
+{
+    for (int i = 4; i <= lua_gettop(L); i++)
+        if (lua_istable(L, i) || lua_isfunction(L, i)) {
+            lua_settop(L, 3);
+            lua_pushvalue(L, 1);
+            lua_setfield(L, LUA_REGISTRYINDEX, "script.returns_several");
+        }
+    lua_settop(L, 3);
+}
+
 /* require(): runs a module of the same bundle. Each module runs once in a state; later calls return its result. */
 static int l_require(lua_State *L)
 {
@@ -288,9 +300,10 @@ static int l_require(lua_State *L)
     lua_pushboolean(L, 0); /* false: the module is still running */
     lua_rawset(L, 2);
     if (!s->blames)
-        lua_call(L, 0, 1);
-    else if (script_blame_pcall(L, 0, 1) != 0) /* shipped scripts catch the errors of require() */
+        lua_call(L, 0, LUA_MULTRET);
+    else if (script_blame_pcall(L, 0, LUA_MULTRET) != 0) /* shipped scripts catch its errors */
         return lua_error(L);
+    keep_first_result(L);
     /* A file at the top is refused here, before the file that requires it fails and gets the blame. */
     bool is_useless = strpbrk(name, "./") == NULL && !lua_istable(L, -1) && !lua_isfunction(L, -1);
     if (lua_isnil(L, -1) || lua_isboolean(L, -1) || is_useless) {

@@ -12,6 +12,7 @@
 #include "base/must.h"
 #include "command.h"
 #include "pd/check_proposal.h"
+#include "pd/consent.h"
 #include "pd/dry_run.h"
 #include "pd/revisions.h"
 #include "pd/version.h"
@@ -275,7 +276,10 @@ static enum fate fate_of(const struct rules *s, struct pd *pd, const struct pd_v
     }
     if (is_rolled_back(pd) && has_hard_rule(old))
         return REFUSED;
-    return t->digest == REPORTED ? (have_all_reported ? ACCEPTED : EITHER)
+    bool may_need_consent = false;
+    for (size_t i = 0; i < old->count; i++)
+        may_need_consent |= old->rules[i].restricts[PD_AS_VOTER];
+    return t->digest == REPORTED ? (have_all_reported && !may_need_consent ? ACCEPTED : EITHER)
            : is_one_up           ? REFUSED
                                  : EITHER;
 }
@@ -287,6 +291,8 @@ static enum fate draw_table(struct rules *s, struct pd *pd, const struct pd_view
     const struct model_table *old = table_of(s, view);
     bool is_adopted =
         (s->stage == ENDING || draw(s, 3) != 0) && pd_adopt_rules(pd, &(struct err){ 0 }) == ERR_OK;
+    if (is_adopted)
+        pd_consent_give_to_adopted(pd);
     if (++s->newest > TABLES_MAX || s->stage == ENDING || draw(s, 5) == 0)
         return view->rules == NULL ? ACCEPTED
                                    : fate_of(s, pd, view, old, &s->tables[0], is_adopted);

@@ -5,9 +5,11 @@
 #include "base/must.h"
 #include "base/test.h"
 #include "command.h"
+#include "pd/consent.h"
 #include "pd/revisions.h"
 #include "pd/rules.h"
 #include "region/region.h"
+#include "script/flaws.h"
 #include "script/script.h"
 #include "sim_cluster/replicas.h"
 
@@ -24,8 +26,12 @@ enum { STORES = 3, GATEWAY = STORES, JOINER, NODES };
 
 static struct sim_cluster *new_cluster(uint64_t seed)
 {
-    struct sim_cluster *c = sim_cluster_new(&(struct sim_cluster_config){
-        .seed = seed, .nodes = NODES, .joiners = 2, .clients = 1, .scripts = true });
+    struct sim_cluster *c = sim_cluster_new(&(struct sim_cluster_config){ .seed = seed,
+                                                                          .nodes = NODES,
+                                                                          .joiners = 2,
+                                                                          .clients = 1,
+                                                                          .scripts = true,
+                                                                          .needs_consent = true });
     strcpy(sim_cluster_node_config(c, GATEWAY)->role, "gateway");
     sim_cluster_keep_down(c, JOINER);
     return c;
@@ -329,6 +335,136 @@ TEST(the_wrong_config_of_a_pd_leader_does_not_roll_back_the_policy_of_all)
     pd_stats(pd_of(c), &stats);
     CHECK(leader(c) == wrong && stats.failed >= PD_ROLLBACK_AFTER_PLANS);
     check_node(c, GATEWAY, 1, "pushed");
+    sim_cluster_free(c);
+}
+
+/* ---- Consent, and flaws ---- */
+
+#define LUA(name, text) "{\"name\":\"" name "\",\"text\":\"" text "\"}"
+#define KEEPS(scope, condition)                                                                    \
+    LUA("rules/r.lua", "return { " scope ", may_hold = function(s) return " condition " end }")
+#define WITH_CONSENT(list) "{\"loosen_rules\":true,\"files\":[" list "]}"
+#define NO_CONSENT         "add --loosen-rules"
+
+static size_t count_rules(struct sim_cluster *c)
+{
+    const struct pd_rules *table = pd_rules_in_force(pd_of(c));
+    return table != NULL ? table->count : 0;
+}
+
+TEST(a_push_needs_consent_only_if_it_allows_data_on_a_further_store)
+{
+#define A "scope = { prefix = 'a' }"
+#define T "scope = { namespace = 't-*' }"
+    static const struct {
+        const char *files;
+        bool loosens; /* the rules of the case before */
+    } cases[] = {
+        { KEEPS(A, "s.id == 1"), false },
+        { KEEPS(A, "s.id ~= 3"), true },
+        { KEEPS(A, "s.id ~= 2"), true },
+        { KEEPS("name = 'other', scope = { from = 'a', to = 'c' }", "s.id ~= 2"), false },
+        { KEEPS("scope = { from = 'a', to = 'c' }, except = { prefix = 'ab' }", "s.id ~= 2"),
+          true },
+        { KEEPS(A ", may_learn = function() return true end", "s.id ~= 2"), true },
+        { KEEPS(A ", may_learn = function() return true end, learners = 1", "s.id ~= 2"), true },
+        { "", false },
+        /* No namespace fits these scopes yet. */
+        { KEEPS("scope = { namespace = 't-?', prefix = 'a' }", "s.id ~= 2"), false },
+        { KEEPS(T, "s.id ~= 2"), false },
+        { KEEPS(T ", except = { namespace = 't-b' }", "s.id ~= 2"), true },
+        { KEEPS(T, "s.id == 1"), false },
+        { KEEPS(T, "s.id ~= 2"), true },
+        { KEEPS("scope = { namespace = 't-a*' }", "s.id ~= 2"), true },
+        { KEEPS("merge = true", "s.id ~= 2"), false },
+        { KEEPS("scope = { namespace = 'later' }", "s.id ~= 2"), true },
+        { NOT_ON_2, true },
+        { "", false },
+    };
+    struct sim_cluster *c = start(new_cluster(9));
+    char json[400];
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        snprintf(json, sizeof json, FILES("%s"), cases[i].files);
+        if (cases[i].loosens) {
+            run(c, "policy.push", json, NO_CONSENT);
+            snprintf(json, sizeof json, WITH_CONSENT("%s"), cases[i].files);
+        }
+        change(c, "policy.push", json);
+        check_all(c, i + 1, "pushed", /* rules */ cases[i].files[0] != '\0');
+        CHECK_STR(pd_consent_awaited(pd_of(c)), "");
+    }
+    sim_cluster_free(c);
+}
+
+static void write_folders(struct sim_cluster *c, const char *rule)
+{
+    struct err e = { 0 };
+    for (unsigned node = 0; node < JOINER; node++) {
+        strcpy(sim_cluster_node_config(c, node)->policy.lua_dir, "/policy");
+        CHECK_OK(sim_cluster_write_file(c, node, "/policy/rules/r.lua", BYTES(rule), &e), e);
+    }
+}
+
+TEST(consent_outlasts_the_pd_leader_and_covers_no_later_change_of_the_folders)
+{
+    static const char rule[] =
+        "return { scope = { prefix = 'a' }, params = { off = { type = 'number', default = 2, doc = 'x' } },"
+        " may_hold = function(s, params) return s.id ~= params.off end }";
+    struct sim_cluster *c = new_cluster(10);
+    write_folders(c, rule);
+    run(start(c), "policy.set", "{\"name\":\"rules.r.off\",\"value\":3}", "off store 2");
+    run(c, "policy.set", "{\"name\":\"rules.r.off\",\"value\":3,\"loosen_rules\":true}", NULL);
+    crash_leader(c);
+    CHECK_STR(pd_consent_awaited(pd_of(c)), "");
+    run(c, "policy.rollback", "{}", "off store 3");
+    run(c, "policy.set", "{\"name\":\"rules.r.off\"}", "off store 3");
+
+    write_folders(c, "return { scope = { prefix = 'a' }, merge = false, params = { off = "
+                     "{ type = 'number', default = 2, doc = 'x' } } }");
+    crash_leader(c);
+    CHECK_CONTAINS(pd_consent_awaited(pd_of(c)), "off store 3");
+    change(c, "policy.set", "{\"name\":\"merge.merges_max\",\"value\":0}");
+    run(c, "policy.adopt", "{}", NO_CONSENT);
+    CHECK(pd_rules_in_force(pd_of(c))->items[0].answers[PD_AS_VOTER].len > 0);
+    change(c, "policy.adopt", "{\"loosen_rules\":true}");
+    CHECK(pd_rules_in_force(pd_of(c))->items[0].answers[PD_AS_VOTER].len == 0);
+    sim_cluster_free(c);
+}
+
+TEST(a_flaw_is_refused_when_it_is_new_and_loads_when_it_is_stored)
+{
+    static const struct {
+        const char *file, *error;
+    } flaws[] = {
+        { KEEPS(A, "s.labels.eu"), "rules/r.lua:1: may_hold returns a string" },
+        { KEEPS(A, "s.flags.rank or true"),
+          "may_hold returns a number" }, /* only on this cluster */
+        { KEEPS("scope = { prefix = 'a', prefix = 'b' }", "true"), "prefix is set twice" },
+        { LUA("rules/r.lua", "return { voters = 3 }, { merge = false }"), "several tables" },
+        { LUA("quotas/q.lua", "return { namespace = 'a', bytes = 1e9, bytes = 2e9 }") "," NOT_ON_2,
+          "quotas/q.lua:1: bytes is set twice" },
+        { LUA("lib/mine.lua", "return { voters = 3, voters = 1 }") "," LUA(
+              "rules/r.lua", "return require 'lib.mine'"),
+          "lib/mine.lua:1: voters is set twice" },
+    };
+    struct sim_cluster *c = start(new_cluster(11));
+    char json[500];
+    change(c, "store.set", "{\"id\":1,\"flags\":{\"rank\":1}}");
+    for (size_t i = 0; i < sizeof flaws / sizeof *flaws; i++) {
+        snprintf(json, sizeof json, WITH_CONSENT("%s"), flaws[i].file);
+        run(c, "policy.push", json, flaws[i].error);
+        snprintf(json, sizeof json, "{\"restored\":true,\"loosen_rules\":true,\"files\":[%s]}",
+                 flaws[i].file);
+        change(c, "policy.push", json);
+        change(c, "policy.set", "{\"name\":\"merge.merges_max\",\"value\":0}");
+        change(c, "policy.rollback", "{}");
+        struct err e = { 0 };
+        CHECK_EQ(count_rules(c), 1);
+        if (pd_rule_find_flaw(pd_of(c), pd_rules_in_force(pd_of(c))->items, &e) == ERR_OK)
+            err_set(&e, ERR_SCRIPT, "%s",
+                    script_flaws_of_host(node_scripts(sim_cluster_node(c, GATEWAY))));
+        CHECK_CONTAINS(e.msg, flaws[i].error);
+    }
     sim_cluster_free(c);
 }
 

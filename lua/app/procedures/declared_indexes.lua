@@ -1,0 +1,19 @@
+-- flotilla: app/procedures/declared_indexes.lua
+-- The built-in procedure `.declared_indexes`. The PD leader compares its result with the hard rules for tenants
+-- (runtime/pd/plan/tenant_indexes.h). It needs no keys.
+local schema = require 'flotilla.tables.schema'
+
+return {
+  read_only = true,
+  ---@return table[]  a tenant is the first field of a table's key
+  run = function()
+    local indexes = {}
+    for _, t in pairs(schema.of_app()) do
+      for _, index in ipairs(t.indexes) do
+        indexes[#indexes + 1] = { table = t.name, name = index.name, signature = index.signature, rows = index.rows, prefix = index.prefix,
+          tenant = t.key[1], begins_with_tenant = index.fields[1] == t.key[1] }
+      end
+    end
+    return indexes
+  end,
+}

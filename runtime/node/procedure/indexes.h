@@ -1,0 +1,16 @@
+/* Finds out which indexes apps declare, for the PD leader (pd/tenant_indexes.h). Apps are loaded on another thread.
+ * Each function calls `done` once, perhaps before it returns. */
+#pragma once
+
+#include "base/value.h"
+
+struct node;
+struct node_apps;
+
+/* Sets `ret` to the indexes of an app with these files, which may be NULL. Both must live until `done` is called. */
+void node_indexes_read(struct node *n, struct node_apps *apps, const struct value *files,
+                       struct value *ret, void (*done)(void *user, err_t rc, const char *why),
+                       void *user);
+/* Tells the PD leader the indexes of all apps in force that it does not know yet. */
+void node_indexes_learn(struct node *n, struct node_apps *apps,
+                        void (*done)(void *user, err_t rc, const char *why), void *user);

@@ -1,0 +1,311 @@
+#include "pd/consent.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/array.h"
+#include "base/codec.h"
+#include "base/must.h"
+#include "base/utf8.h"
+#include "pd_int.h"
+
+#define NONE       ((struct bytes){ 0 })
+#define TEXT_OF(b) (int)(b).len, (b).len > 0 ? (const char *)(b).data : "" /* for %.*s */
+
+/* Returns true if the rule gives the store no such replica. A store that is not in the table gets none. */
+static bool forbids(const struct pd_rules *t, const struct pd_rule *rule, enum pd_duty duty,
+                    uint64_t store)
+{
+    size_t column = pd_rules_column(t, store);
+    return rule->answers[duty].len > 0 &&
+           (column == PD_RULES_ABSENT || rule->answers[duty].data[column] != 0);
+}
+
+static err_t name_loosened(const struct pd_rule *rule, uint64_t store, struct err *e)
+{
+    struct bytes name = utf8_cut(value_get_bytes(rule->fields, "name", NONE), 100),
+                 scope = utf8_cut(value_get_bytes(rule->fields, "scope", NONE), 100);
+    return err_set(e, ERR_FAILED_PRECONDITION, "rule %.*s keeps its keys (%.*s) off store %llu",
+                   TEXT_OF(name), TEXT_OF(scope), (unsigned long long)store);
+}
+
+/* ---- Keys of the namespaces that exist ---- */
+
+/* The segment has no voter on the store, and no learner. `if_absent`: the result for a store that is not in the table. */
+static bool is_closed(const struct pd_rules *t, const struct pd_segment *s, uint64_t store,
+                      bool if_absent)
+{
+    if (s == NULL || s->forbidden == NULL)
+        return false;
+    size_t column = pd_rules_column(t, store);
+    return column == PD_RULES_ABSENT
+               ? if_absent
+               : (s->forbidden[column] >> PD_AS_VOTER & 1) != 0 &&
+                     (s->learners <= 0 || (s->forbidden[column] >> PD_AS_LEARNER & 1) != 0);
+}
+
+/* Returns false if all keys from `from` to `to` (NULL: no end) are in namespaces that were dropped. */
+static bool has_live_keys(const struct pd_view *view, struct bytes from, const struct bytes *to)
+{
+    if (from.len < 4 || to == NULL)
+        return true;
+    uint32_t first = load_u32_be(from.data);
+    size_t i = array_search(k, view->namespace_count, view->namespaces[k].id < first);
+    uint8_t start[4];
+    if (i == view->namespace_count)
+        return false;
+    store_u32_be(start, view->namespaces[i].id);
+    return bytes_compare(bytes_from(start, sizeof start), *to) < 0;
+}
+
+/* Compares the segment `index` of `old` with one that overlaps it in `next`. */
+static err_t compare_segments(const struct pd_view *view, const struct pd_rules *old, size_t index,
+                              const struct pd_rules *next, const struct pd_segment *other,
+                              struct err *e)
+{
+    /* A store that `old` has not rated may be rated now, but the restriction must not vanish. */
+    bool is_unrestricted = other == NULL || other->forbidden == NULL;
+    for (const struct pd_store_view *s = view->stores; s < view->stores + view->store_count; s++) {
+        if (strcmp(s->state, "removed") == 0 ||
+            !is_closed(old, &old->segments[index], s->id, is_unrestricted) ||
+            is_closed(next, other, s->id, true))
+            continue;
+        for (const struct pd_rule *rule = old->items; rule < old->items + old->count; rule++)
+            if (pd_rules_cover(old, rule, index, index + 1) &&
+                forbids(old, rule, PD_AS_VOTER, s->id))
+                return name_loosened(rule, s->id, e);
+    }
+    return ERR_OK;
+}
+
+static const struct bytes *end_of(const struct pd_rules *t, size_t segment)
+{
+    return t != NULL && segment + 1 < t->segment_count ? &t->segments[segment + 1].from : NULL;
+}
+
+static err_t compare_keys(const struct pd_view *view, const struct pd_rules *old,
+                          const struct pd_rules *next, struct err *e)
+{
+    struct bytes from = NONE;
+    for (size_t i = 0, k = 0;;) {
+        const struct bytes *a = end_of(old, i), *b = end_of(next, k);
+        int order = a != NULL && b != NULL ? bytes_compare(*a, *b) : (a == NULL) - (b == NULL);
+        const struct bytes *to = order <= 0 ? a : b;
+        err_t rc =
+            has_live_keys(view, from, to)
+                ? compare_segments(view, old, i, next, next != NULL ? &next->segments[k] : NULL, e)
+                : ERR_OK;
+        if (rc != ERR_OK || to == NULL)
+            return rc;
+        from = *to;
+        i += order <= 0;
+        k += order >= 0;
+    }
+}
+
+/* ---- Keys of future namespaces: kv.Family in lua/lib/rules/members.lua ---- */
+
+/* Returns true if every name that fits the name or pattern `inner` fits the pattern `outer`. */
+static bool is_within(struct bytes inner, struct bytes outer)
+{
+    size_t k = 0, after_star = 0, resume = 0;
+    for (size_t i = 0; i < inner.len;) {
+        if (k < outer.len && outer.data[k] == '*') {
+            after_star = ++k;
+            resume = i;
+        } else if (k < outer.len && (outer.data[k] == inner.data[i] ||
+                                     (outer.data[k] == '?' && inner.data[i] != '*'))) {
+            i++, k++;
+        } else if (after_star > 0) {
+            k = after_star;
+            i = ++resume;
+        } else {
+            return false;
+        }
+    }
+    while (k < outer.len && outer.data[k] == '*')
+        k++;
+    return k == outer.len;
+}
+
+static bool have_same(const struct value *a, const struct value *b, const char *field)
+{
+    return bytes_equal(value_get_bytes(a, field, NONE), value_get_bytes(b, field, NONE));
+}
+
+static bool is_item_within(const struct value *inner, const struct value *outer)
+{
+    bool is_all = bytes_equal(value_get_bytes(outer, "from", NONE), bytes_from("\0", 1)) &&
+                  bytes_equal(value_get_bytes(outer, "to", NONE), BYTES("\1")) &&
+                  value_get(outer, "gaps") == NULL;
+    return is_within(value_get_bytes(inner, "namespace", NONE),
+                     value_get_bytes(outer, "namespace", NONE)) &&
+           (is_all || (have_same(inner, outer, "from") && have_same(inner, outer, "to") &&
+                       have_same(inner, outer, "gaps")));
+}
+
+static bool names_existing(const struct pd_view *view, const struct value *item)
+{
+    struct bytes name = value_get_bytes(item, "namespace", NONE);
+    for (size_t i = 0; !value_get_bool(item, "is_pattern", false) && i < view->namespace_count; i++)
+        if (bytes_equal(name, BYTES(view->namespaces[i].name)))
+            return true;
+    return false;
+}
+
+static size_t count_items(const struct value *items)
+{
+    return items != NULL && items->kind == VALUE_LIST ? items->count : 0;
+}
+
+/* Returns true if the family `b` has the future keys that `a` has in its scope, or with `excludes` in its `except`. */
+static bool has_items_of(const struct pd_view *view, const struct value *a, const struct value *b,
+                         bool excludes)
+{
+    const struct value *wanted = value_get(a, "items"), *items = value_get(b, "items");
+    for (size_t i = 0; i < count_items(wanted); i++) {
+        const struct value *item = &wanted->items[i];
+        bool is_found =
+            value_get_bool(item, "excludes", false) != excludes || names_existing(view, item);
+        for (size_t k = 0; !is_found && k < count_items(items); k++)
+            is_found = value_get_bool(&items->items[k], "excludes", false) == excludes &&
+                       is_item_within(item, &items->items[k]);
+        if (!is_found)
+            return false;
+    }
+    return true;
+}
+
+static bool has_future_keys_of(const struct pd_view *view, const struct pd_rule *old,
+                               const struct pd_rule *next)
+{
+    const struct value *a = value_get(old->fields, "family"),
+                       *b = value_get(next->fields, "family");
+    if (b == NULL && next->first == 0 && next->end > 0 && value_get(next->fields, "to") == NULL &&
+        next->gap_keys == 0)
+        return true; /* it has all keys */
+    if (a == NULL || b == NULL)
+        return a == b && have_same(old->fields, next->fields, "scope");
+    return has_items_of(view, b, a, /* excludes */ true) &&
+           (value_get_bool(b, "is_cluster", false) ||
+            (!value_get_bool(a, "is_cluster", false) && has_items_of(view, a, b, false)));
+}
+
+/* Compares the rule `index` of `old`, which has a pattern or names a missing namespace, with all rules of `next`. */
+static err_t compare_future_keys(const struct pd_view *view, const struct pd_rules *old,
+                                 size_t index, const struct pd_rules *next, struct err *e)
+{
+    const struct pd_rule *rule = &old->items[index];
+    size_t count = next != NULL ? next->count : 0, left = 0;
+    /* While a hook fails, its refusals may only mean that it has no answer. */
+    bool is_unsure = value_get(rule->fields, "keeps_answers") != NULL;
+    uint64_t *open = must_calloc(view->store_count + 1, sizeof *open);
+    for (const struct pd_store_view *s = view->stores; s < view->stores + view->store_count; s++)
+        if (strcmp(s->state, "removed") != 0 && forbids(old, rule, PD_AS_VOTER, s->id))
+            open[left++] = s->id;
+    for (size_t k = 0; left > 0 && k < count; k++) {
+        const struct pd_rule *other = &next->items[(index + k) % count]; /* likely the same rule */
+        if (other->answers[PD_AS_VOTER].len == 0 || !has_future_keys_of(view, rule, other))
+            continue;
+        for (size_t i = left; i-- > 0;)
+            if (is_unsure || pd_rules_column(old, open[i]) == PD_RULES_ABSENT ||
+                (forbids(next, other, PD_AS_VOTER, open[i]) &&
+                 forbids(next, other, PD_AS_LEARNER, open[i]) >=
+                     forbids(old, rule, PD_AS_LEARNER, open[i])))
+                open[i] = open[--left];
+    }
+    err_t rc = left > 0 ? name_loosened(rule, open[0], e) : ERR_OK;
+    free(open);
+    return rc;
+}
+
+err_t pd_consent_compare(const struct pd_view *view, const struct pd_rules *old,
+                         const struct pd_rules *next, struct err *e)
+{
+    err_t rc = old != NULL ? compare_keys(view, old, next, e) : ERR_OK;
+    for (size_t i = 0; rc == ERR_OK && old != NULL && i < old->count; i++)
+        if (old->items[i].end == 0 || value_get(old->items[i].fields, "family") != NULL)
+            rc = compare_future_keys(view, old, i, next, e);
+    return rc;
+}
+
+/* ---- Consent ---- */
+
+static err_t compare_with_table_in_force(struct pd *pd, const struct pd_rules *table, struct err *e)
+{
+    if (pd->waives_consent || pd_rules_digest(table) == pd_rules_digest(pd->rules.table))
+        return ERR_OK;
+    const struct pd_view view = pd_view_without_regions(pd);
+    return pd_consent_compare(&view, pd->rules.table, table, e);
+}
+
+err_t pd_consent_check_draft(struct pd *pd, const struct value *draft, const struct pd_rules *table,
+                             struct err *e)
+{
+    /* If the nodes' folders have brought this very table, the change is not its cause, and the table goes on waiting. */
+    if (pd->rules.loosens[0] != '\0' && pd->rules.offered_digest == pd_rules_digest(table) &&
+        value_get(draft, "files") == NULL)
+        return ERR_OK;
+    return compare_with_table_in_force(pd, table, e);
+}
+
+err_t pd_consent_refuse(const char *loosens, struct err *e)
+{
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "nothing was changed, because this would allow data where it is forbidden now: "
+                   "%s. If you want that, add --loosen-rules (to a verb: loosen_rules=true)",
+                   loosens);
+}
+
+void pd_consent_give(const struct pd *pd, struct value *draft, const struct pd_rules *table)
+{
+    struct value *consent = value_set_map(draft, "consent");
+    value_set_u64(consent, "from", pd_rules_digest(pd->rules.table));
+    value_set_u64(consent, "to", pd_rules_digest(table));
+}
+
+void pd_consent_give_to_adopted(struct pd *pd)
+{
+    pd->rules.may_loosen = pd->rules.adopt;
+}
+
+const char *pd_consent_awaited(const struct pd *pd)
+{
+    return pd->rules.loosens;
+}
+
+void pd_consent_waive(struct pd *pd)
+{
+    pd->waives_consent = true;
+}
+
+static bool has_consent_of_revision(const struct pd *pd, const struct pd_rules *table)
+{
+    const struct value *revision = pd_revisions_in_force(pd),
+                       *consent = value_get(revision, "consent");
+    return consent != NULL && pd->rules.spent_consent != pd_revision_stamp(revision) &&
+           value_get_u64(consent, "from", 0) == pd_rules_digest(pd->rules.table) &&
+           value_get_u64(consent, "to", 0) == pd_rules_digest(table);
+}
+
+err_t pd_consent_check_offer(struct pd *pd, const struct pd_rules *table, struct err *e)
+{
+    struct pd_rules_state *s = &pd->rules;
+    struct err why = { 0 };
+    if (s->may_loosen || has_consent_of_revision(pd, table) ||
+        compare_with_table_in_force(pd, table, &why) == ERR_OK)
+        return ERR_OK;
+    snprintf(s->loosens, sizeof s->loosens, "%.*s", (int)sizeof s->loosens - 1, why.msg);
+    s->offered_digest = pd_rules_digest(table);
+    return err_set(
+        e, ERR_FAILED_PRECONDITION,
+        "they would allow data where it is forbidden now: %s. Put the rule back, or give "
+        "it up with `flotilla policy adopt --loosen-rules`",
+        s->loosens);
+}
+
+void pd_consent_spend(struct pd *pd, const struct pd_rules *table)
+{
+    if (has_consent_of_revision(pd, table))
+        pd->rules.spent_consent = pd_revision_stamp(pd_revisions_in_force(pd));
+}

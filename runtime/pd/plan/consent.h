@@ -1,0 +1,34 @@
+/* Consent to looser hard rules. A table (rules.h) *loosens* the one in force if it lets a store have keys that the store
+ * must not have now. Tables of the same files and parameters never need consent: they follow the stores' labels.
+ *
+ *   push, set, rollback --trial plan--> its table loosens --no consent--> refused
+ *                                              '--consent--> the revision has `consent` --.
+ *   policy.adopt with consent ------------------------------------------------------------+--> the table comes into force
+ *   any other cause, such as a file that is missing in lua_dir --> the table in force stays, and an alert says why
+ *
+ * The consent of a revision is { from, to }: the digests of the two tables. It counts once, and only for this pair, so it
+ * does not cover a later change of the nodes' folders or configs. */
+#pragma once
+
+#include "pd/rules.h"
+
+struct pd;
+
+/* Checks that `next` does not loosen `old`, on the stores and namespaces of the view. Keys of namespaces that do not exist
+ * yet count too. ERR_FAILED_PRECONDITION names a rule and a store. */
+MUST_USE err_t pd_consent_compare(const struct pd_view *view, const struct pd_rules *old,
+                                  const struct pd_rules *next, struct err *e);
+/* The same for the table that the draft of a revision would bring, and the one in force. */
+MUST_USE err_t pd_consent_check_draft(struct pd *pd, const struct value *draft,
+                                      const struct pd_rules *table, struct err *e);
+/* Records in a draft that its table may loosen the one in force. */
+void pd_consent_give(const struct pd *pd, struct value *draft, const struct pd_rules *table);
+/* Lets the table of the next plan loosen the one in force. Call it after pd_adopt_rules(). */
+void pd_consent_give_to_adopted(struct pd *pd);
+/* Returns in what the table of the last plan loosens the one in force, if it waits for consent; else "". */
+const char *pd_consent_awaited(const struct pd *pd);
+/* From now on no table needs consent. For previews and specs, which show what a policy does. */
+void pd_consent_waive(struct pd *pd);
+
+/* Returns the error for a change that lacks consent. `loosens`: the message of a comparison. */
+err_t pd_consent_refuse(const char *loosens, struct err *e);
