@@ -133,12 +133,17 @@ end)
 
 connection('echo', { arity = 2, flags = 'fast', keys = {} }, function(_, args) return bulk(args[2]) end)
 
+local SENTINEL_CHANNELS = { -- as in runtime/node/redis/pubsub.c
+  ['+switch-master'] = true, ['+sdown'] = true, ['+sentinel'] = true, ['+replica-reconf-done'] = true, ['+slave-reconf-done'] = true,
+}
+
 -- The message leaves after the commit, so its receivers cannot be counted here.
 ---@type redis.Run
 local function publish(call, args)
   local is_shard = args[1]:lower() == 'spublish'
   if is_shard then questions.need_new_front_end(call) end
   if #args[2] > CHANNEL_MAX then fail(('ERR a channel has at most %d bytes'):format(CHANNEL_MAX)) end
+  if SENTINEL_CHANNELS[args[2]] then fail 'NOPERM only nodes publish on the channels of Sentinel: use another name' end
   if call.session.channels and not rights.cover(call.session.channels, args[2]) then
     fail 'NOPERM this user has no permissions to access one of the channels used as arguments'
   end

@@ -65,4 +65,16 @@ heard() { grep '^m[0-9]' "$tmp/$1" | xargs; }
 until_says 'm1 m4' heard plain
 until_says 'm2 m3' heard shard
 kill "${subscribers[@]}"
+
+case_of 'only nodes publish on the channels of Sentinel'
+announce='return redis.call("PUBLISH", ARGV[1], "mymaster")'
+run 0 on 0 function load "#!lua name=announcer
+redis.register_function('announce', function(_, ARGV) $announce end)"
+in_block() { printf 'multi\npublish %s mymaster\nexec\n' "$1" | on 0; }
+for channel in +switch-master +sdown +sentinel +replica-reconf-done +slave-reconf-done; do
+    run 0 on 0 publish $channel mymaster && says 'NOPERM only nodes'
+    run 0 in_block $channel && says 'NOPERM only nodes'
+    run 0 on 0 eval "$announce" 0 $channel && says 'NOPERM only nodes'
+    run 0 on 0 fcall announce 0 $channel && says 'NOPERM only nodes'
+done
 finish

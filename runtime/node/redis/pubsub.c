@@ -14,7 +14,8 @@
  * 5. Patterns are matched on the loop thread, and one match can take the product of two lengths. So the patterns of a
  *    user share MESSAGE_STEPS for each message. They get none for a channel that their user may not read.
  * 6. Every user gets the events of this node as a Sentinel, but not with a pattern that begins with `*`. That belongs
- *    to an application, which expects only its own messages. */
+ *    to an application, which expects only its own messages. No client may publish on these channels: it could send
+ *    the other clients, with their passwords, to any host. */
 #include "redis_int.h"
 
 #include <ctype.h>
@@ -70,7 +71,8 @@ static bool may_use(struct redis_conn *c, struct bytes channel, bool write)
     return user_may_use(c->owner, redis_user(c), channel, write);
 }
 
-/* Clients subscribe to the last two together with the first. They get no events there. */
+/* Clients subscribe to the last two together with the first. They get no events there. lua/redis/server.lua has the same
+ * list, for scripts. */
 static bool is_of_sentinel(struct bytes channel)
 {
     static const char *const names[] = { "+switch-master", "+sdown", "+sentinel",
@@ -84,6 +86,9 @@ static err_t check_name(struct redis_conn *c, enum redis_topic_kind kind, struct
     if (name.len > TOPIC_NAME_MAX)
         return err_set(e, ERR_TOO_LARGE, "ERR a channel or a pattern has at most %d bytes",
                        TOPIC_NAME_MAX);
+    if (write && is_of_sentinel(name))
+        return err_set(e, ERR_PERMISSION_DENIED,
+                       "NOPERM only nodes publish on the channels of Sentinel: use another name");
     if (kind != REDIS_PATTERN && !may_use(c, name, write) &&
         (write || kind != REDIS_CHANNEL ||
          !(is_of_sentinel(name) || redis_may_get_events(c, name))))
