@@ -118,6 +118,20 @@ describe('a node as a Sentinel', function()
     assert.matches('^%%9\r\n', net.nodes[2].outcome.resp3['sentinel|master'])
   end)
 
+  it('reports a node on which a database is another namespace, and sends no clients there', function()
+    local lists = { 'redis,cache', 'redis, cache, new', 'redis,other', 'own' }
+    local net = start(4, function(id) return { databases = lists[id], database = lists[id]:match '%a+', is_gateway = id == 4 } end)
+    assert.equal('Redis database 1 is the namespace cache on this node, but other on node 3', net.nodes[1].outcome.conflict)
+    assert.matches('^%*1 .* ip 10.0.0.2 ', net:ask(1, 'sentinel|sentinels'))
+    assert.is_nil(net.nodes[4].outcome.conflict)
+    net.nodes[3].databases, net.nodes[3].database = 'cache', 'cache'
+    net:run(2)
+    assert.matches('database 0 .* cache on node 3', net.nodes[2].outcome.conflict)
+    net.nodes[3].databases, net.nodes[3].database = nil, 'redis'
+    net:run(2)
+    for _, node in ipairs(net.nodes) do assert.is_nil(node.outcome.conflict) end
+  end)
+
   it('lets clients wait while it starts, but not for long', function()
     local net = start(3)
     net:restart(1)

@@ -28,6 +28,7 @@ local PEERS_MAX = 1000
 ---@field node_address string at which other nodes reach it
 ---@field master_name string
 ---@field database string the namespace of database 0
+---@field databases string those of all databases, with commas or spaces between them
 ---@field area string its label
 ---@field is_gateway boolean
 ---@field is_unfit boolean it stops, or its clock is wrong
@@ -45,6 +46,7 @@ local PEERS_MAX = 1000
 ---@field machine string the host of its node address
 ---@field master_name string
 ---@field database string
+---@field databases? string nodes of release 0.7 do not send it
 ---@field area string
 ---@field is_gateway boolean
 ---@field has_quorum boolean
@@ -82,6 +84,7 @@ local REPORT_TYPES = {
 ---@field for_gateways sentinel.Report[] its own, and then those that it passes on
 ---@field events { channel: string, text: string }[] for its own subscribers
 ---@field disconnects boolean its Sentinel clients must look for another master now
+---@field conflict? string says which node has another namespace for one of its databases
 ---@field resp2? sentinel.Replies nil: it has only just started, and clients wait
 ---@field resp3? sentinel.Replies
 
@@ -101,12 +104,30 @@ end
 ---@return boolean
 local function is_loopback(host) return host == 'localhost' or host == '::1' or host:find '^127%.' ~= nil end
 
+--- Returns the first number for which two nodes have different namespaces, and these. A longer list is no difference.
+---@param me sentinel.Report
+---@param other sentinel.Report
+---@return integer? number
+---@return string? own
+---@return string? theirs
+local function find_other_database(me, other)
+  if other.databases == me.databases and other.database == me.database then return nil end
+  local next_theirs, number = tostring(other.databases or other.database):gmatch '[^, ]+', 0
+  for own in (me.databases or me.database):gmatch '[^, ]+' do
+    local theirs = next_theirs()
+    if not theirs then return nil end
+    if theirs ~= own then return number, own, theirs end
+    number = number + 1
+  end
+end
+
 --- Returns true if this node's clients could use the other one instead.
 ---@param me sentinel.Report
 ---@param other sentinel.Report
 ---@return boolean
 local function is_alternative(me, other)
   if other.host == '' or other.master_name ~= me.master_name or other.database ~= me.database then return false end
+  if other.is_gateway == me.is_gateway and find_other_database(me, other) then return false end
   if other.host == me.host and other.port == me.port then return false end -- both advertise one load balancer
   if is_loopback(me.host) and is_loopback(other.host) then return me.machine == other.machine end
   return not is_loopback(me.host) and not is_loopback(other.host)
@@ -241,7 +262,8 @@ local function describe(facts, last)
     id = tostring(facts.id), start = tostring(facts.start), round = kept.round + 1,
     host = (host == '0.0.0.0' or host == '::') and machine or host, port = port,
     machine = is_loopback(machine) and 'localhost' or machine,
-    master_name = facts.master_name, database = facts.database, area = facts.area, is_gateway = facts.is_gateway,
+    master_name = facts.master_name, database = facts.database, databases = facts.databases,
+    area = facts.area, is_gateway = facts.is_gateway,
     has_quorum = facts.has_quorum and not facts.is_unfit, has_local_keys = facts.has_local_keys,
     is_serving = kept.is_serving, is_master = kept.is_master, losses = kept.losses, lost = {}, relays = {},
   }
@@ -393,6 +415,20 @@ local function announce_loss(events, lost, successor)
     and { channel = '+switch-master', text = ('%s %s %s'):format(lost.master_name, place(lost), place(successor)) }
 end
 
+--- A gateway may have databases of its own, from number 0 on.
+---@param me sentinel.Report
+---@param peers sentinel.Peer[]
+---@return string?
+local function describe_conflict(me, peers)
+  for _, peer in ipairs(me.host ~= '' and peers or {}) do
+    local other = peer.report
+    local number, own, theirs = find_other_database(me, other)
+    if number and other.host ~= '' and peer.silent_s < LOST_S and (number > 0 or not (me.is_gateway or other.is_gateway)) then
+      return ('Redis database %d is the namespace %s on this node, but %s on node %s'):format(number, own, theirs, other.id)
+    end
+  end
+end
+
 ---@param facts sentinel.Facts
 ---@param inbox any[] the lists of reports that have arrived since the last round
 ---@param state? sentinel.State nil in the first round
@@ -430,6 +466,7 @@ local function round(facts, inbox, state)
   local answers = me.is_serving or me.losses > 0 or me.round > LOST_S
   return {
     state = state, reports = { me }, for_gateways = reports_for_gateways(me, peers), events = events, disconnects = state.down_s == 1,
+    conflict = describe_conflict(me, peers),
     resp2 = answers and replies(2, me, master, alternatives) or nil, resp3 = answers and replies(3, me, master, alternatives) or nil,
   }
 end

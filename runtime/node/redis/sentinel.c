@@ -70,6 +70,11 @@ static void send_reports(struct node_redis *r)
 
 /* ---- Rounds ---- */
 
+static struct bytes node_redis_conflict(const struct node_redis *r)
+{
+    return value_get_bytes(r->sentinel.outcome, "conflict", BYTES(""));
+}
+
 /* As a former master of Redis does. Programs without Sentinel wait for redis.timeout_ms, and replica reads go on. */
 static void disconnect_clients(struct node_redis *r)
 {
@@ -98,6 +103,10 @@ static void round_ended(void *redis, const struct err *e, struct value *outcome)
                     logger_text("reason", e->msg));
     if (outcome == NULL)
         return;
+    struct bytes conflict = value_get_bytes(outcome, "conflict", BYTES(""));
+    if (conflict.len > 0 && !bytes_equal(conflict, node_redis_conflict(r)))
+        logger_warn(r->node->log, "set redis.databases to the same list on all nodes",
+                    logger_bytes("reason", conflict));
     value_free(s->outcome);
     s->outcome = outcome;
     buf_clear(&s->reports);
@@ -134,6 +143,7 @@ void node_redis_run_sentinel(struct node_redis *r, bool has_quorum, bool has_loc
     value_set_text(facts, "node_address", n->advertised);
     value_set_text(facts, "master_name", n->config.redis.master_name);
     value_put_bytes(value_set(facts, "database"), r->databases[0].name);
+    value_set_text(facts, "databases", n->config.redis.databases);
     value_put_bytes(value_set(facts, "area"), config_labels_find(&labelled, "area"));
     value_set_bool(facts, "is_gateway", config_is_gateway(&n->config));
     value_set_bool(facts, "is_unfit",
