@@ -16,6 +16,7 @@ struct page {
     struct node_call call;
     struct txn_read read;
     struct buf reply;
+    struct buf charged; /* the request to forward, if a client's looks like that of a sweeper */
     bool has_ticked;
     struct arena arena; /* the request */
     _Alignas(16) uint8_t room[512];
@@ -25,6 +26,7 @@ static void page_free(struct page *p)
 {
     buf_free(&p->read.next);
     buf_free(&p->reply);
+    buf_free(&p->charged);
     arena_free(&p->arena);
     free(p);
 }
@@ -117,6 +119,13 @@ static void read_ended(struct txn_read *r, err_t rc, const struct err *e,
     page_free(p);
 }
 
+/* True also if another node has forwarded the request of its client. */
+static bool is_from_node(const struct node_call *call)
+{
+    const struct net_caller *caller = call->request->caller;
+    return caller->store != 0 || (call->net == NULL && caller->peer->has_credentials);
+}
+
 static err_t decode(struct page *p, struct err *e)
 {
     const struct config *config = &p->txn->node->config;
@@ -143,7 +152,13 @@ static err_t decode(struct page *p, struct err *e)
                                .keys_only = q->keys_only,
                                .down = q->reverse && !r->one_key };
     /* A sweeper asks whether a lease is alive. The limit, which means nothing for one key, tells that apart. */
-    r->context.is_charged = !(r->one_key && q->keys_only && q->limit == UINT32_MAX);
+    bool asks_for_lease = r->one_key && q->keys_only && q->limit == UINT32_MAX;
+    r->context.is_charged = !asks_for_lease || !is_from_node(&p->call);
+    if (asks_for_lease && r->context.is_charged) {
+        must_append(&p->charged, p->call.request->body);
+        pb_append_u64(&p->charged, PB_TXN_READ_REQUEST_LIMIT, 1); /* the last value counts */
+        p->call.completed = &p->charged;
+    }
     r->context.may_rest = !r->one_key && r->args.limit > REGION_SHORT_SCAN_ROWS;
     if (r->args.start.len > COMMAND_KEY_MAX || r->args.end.len > COMMAND_KEY_MAX)
         return err_set(e, ERR_TOO_LARGE, "a key is too long: at most %d bytes", COMMAND_KEY_MAX);

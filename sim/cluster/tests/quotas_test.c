@@ -6,6 +6,7 @@
 #include "base/test.h"
 #include "base/txn_wire.h"
 #include "decode/message.h"
+#include "net/ask.h"
 #include "net/rpc.h"
 #include "net/status.h"
 #include "pd/quotas.h"
@@ -225,6 +226,39 @@ TEST(keys_of_an_ended_lease_expire_in_spite_of_a_debt)
     CHECK(debt_on(leader) > 900);
     quota_charge(quota_on(leader), -1000, /* seconds */ 0);
     CHECK_EQ(commit(PUT, 0, /* checks */ 1), ERR_CONFLICT);
+    sim_cluster_free(cluster);
+}
+
+static void client_answered(struct net_ask *ask, err_t rc, struct bytes body)
+{
+    (void)ask;
+    CHECK_EQ(rc, ERR_OK);
+    answered(/* is_txn */ NULL, body);
+}
+
+TEST(a_client_pays_for_a_read_like_that_of_a_sweeper)
+{
+    struct region_info info;
+    struct buf body = { 0 };
+    cluster = start_with_gateway(/* seed */ 1, STORES, "txn:30");
+    set_quota(1, /* is_full */ false);
+    leader = leader_of(cluster, bytes_from("\0\0\0\2k", 5), &info);
+    quota_charge(quota_on(leader), 1000, /* seconds */ 0);
+    PB_ENCODE(&body, PB(TxnReadRequest, .namespace_id = NS, .key = PB_TEXT("k"), .keys_only = true,
+                        .limit = UINT32_MAX));
+    const unsigned nodes[] = { leader, /* the gateway */ STORES };
+    for (unsigned i = 0; i < 2; i++) {
+        struct net_ask ask = { .address = sim_cluster_node_config(cluster, nodes[i])->address,
+                               .method = NET_TXN_READ,
+                               .body = buf_bytes(&body),
+                               .timeout_ns = 10 * SECOND,
+                               .done = client_answered };
+        requests.sent++;
+        net_ask(sim_world_env(sim_cluster_world(cluster, (leader + 1) % STORES)), &ask);
+        CHECK_EQ(wait_for_all(), ERR_SERVER_IS_BUSY);
+    }
+    send(STORES, NET_TXN_READ, &body); /* as the node itself */
+    CHECK_EQ(wait_for_all(), ERR_OK);
     sim_cluster_free(cluster);
 }
 
