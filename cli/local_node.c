@@ -120,7 +120,7 @@ static int run_token(struct cli *cli, int argc, char **argv)
         code = cli_error(cli, &error);
     } else {
         fprintf(cli->out, "%s\n", token);
-        fprintf(cli->err, "on the new machine: flotilla init --join HOST:PORT --token TOKEN\n");
+        fprintf(cli->err, "on the new machine: flotilla init --join HOST:PORT --token -\n");
         char id[LOCAL_NODE_TOKEN_ID];
         if (local_node_token_id(token, id))
             fprintf(cli->err, "to take it back: flotilla token revoke %s\n", id);

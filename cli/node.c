@@ -70,6 +70,8 @@ static int read_token(struct cli *cli, struct config *config)
     const char *token = cli_given(cli, "token");
     char line[sizeof config->join_token + 1] = "";
     if (token != NULL && strcmp(token, "-") == 0) {
+        if (isatty(fileno(cli->in)))
+            fputs("join token: ", cli->err);
         if (fgets(line, sizeof line, cli->in) != NULL)
             line[strcspn(line, "\r\n")] = '\0';
         if (line[0] == '\0')
@@ -243,7 +245,7 @@ const struct cli_command cli_node_commands[] = {
           "and replicas follow when it is started. A cluster that encrypts with its own certificates needs --token too.\n",
       .examples = "flotilla init --config config/dev.lua\n"
                   "flotilla init --config fourth.lua --join 127.0.0.1:7701,127.0.0.1:7702\n"
-                  "flotilla init --join 10.0.0.1 --token TOKEN\n",
+                  "flotilla init --join 10.0.0.1 --token -\n",
       .options = init_options,
       .sets_config = true,
       .run = run_init },

@@ -3,7 +3,7 @@
 --   sudo -u flotilla flotilla init --config /etc/flotilla/node.lua      once: makes the data directory
 --   systemctl enable --now flotilla
 --
--- To join a running cluster, add `--join HOST:PORT --token TOKEN` to the first command; `flotilla cluster token` on one of
+-- To join a running cluster, add `--join HOST:PORT --token -` to the first command; `flotilla cluster token` on one of
 -- its machines prints the token.
 return {
   data_dir = '/var/lib/flotilla/data',

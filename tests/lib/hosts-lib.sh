@@ -10,7 +10,7 @@
 #   node2# COMMAND     runs on host 2, and "$ COMMAND" on host 9. It is repeated until it succeeds, or fails if its comment
 #                      begins with "fails", and until it prints the lines below it. "..." stands for any text
 #   each# COMMAND      the block runs three times, with hosts 1 to 3 for "each"
-#   TOKEN              is what `flotilla cluster token` has printed last
+#   --token -          gets what `flotilla cluster token` has printed last
 #   numbers of stores  have gaps at times. So `store drain 2` means the store on host 2, and any number matches in output
 # There is no systemd, ssh or terminal here, so type_on imitates systemctl, scp and the editor.
 # shellcheck shell=bash disable=SC2015,SC2016
@@ -135,7 +135,8 @@ type_on() {
         ;;
     'export '* | 'unset '*) host_exports[$1]+=$2$'\n' ;;
     'flotilla store '*' '[0-9]*) on "$1" bash -c "${host_exports[$1]:-}${2/ ${words[3]}/ ${host_stores[words[3]]}}" ;;
-    *) on "$1" bash -c "${host_exports[$1]:-}${2/TOKEN/$token}" ;;
+    *' --token -') on "$1" bash -c "${host_exports[$1]:-}$2" <<<"$token" ;;
+    *) on "$1" bash -c "${host_exports[$1]:-}$2" ;;
     esac
 }
 
