@@ -235,6 +235,13 @@ static err_t copy_authority(const struct machine *m, struct err *e)
     struct tls_pair authority = { 0 };
     bool has_one = false;
     tls_directory_paths(m->example->path, &from);
+    /* a removed store has erased its key */
+    for (const struct directory *d = m->example + 1;
+         d < m->directories + m->config->machine.stores && !tls_directory_can_sign(m->env, &from);
+         d++) {
+        if (d->ident.store_id != 0)
+            tls_directory_paths(d->path, &from);
+    }
     tls_directory_paths(m->store.data_dir, &to);
     err_t rc = tls_directory_has_authority(m->env, &from, &has_one, e);
     if (rc != ERR_OK || !has_one || config_has_tls(&m->store))
