@@ -29,7 +29,7 @@ local TIME_MIN, TIME_MAX = -62167219200000, 253402300799999
 local function whole(x, what, min, max)
   if type(x) == 'number' and x % 1 == 0 and x >= min and x <= max then return x end
   error(('dates: %s must be a whole number from %.0f to %.0f, not %s'):format(
-    what, min, max, type(x) == 'number' and tostring(x) or x == nil and 'nil' or 'a ' .. type(x)), 0)
+    what, min, max, type(x) == 'number' and native.quote(tostring(x)) or x == nil and 'nil' or 'a ' .. type(x)), 0)
 end
 
 ---@param offset integer?
@@ -136,7 +136,8 @@ end
 ---@param unit any
 local function check_unit(unit)
   if LENGTHS[unit] or MONTHS[unit] then return end
-  error(("dates: a unit is 'ms', 'second', 'minute', 'hour', 'day', 'week', 'month' or 'year', not %s"):format(tostring(unit)), 0)
+  error(("dates: a unit is 'ms', 'second', 'minute', 'hour', 'day', 'week', 'month' or 'year', not %s"):format(
+    native.quote(tostring(unit))), 0)
 end
 
 --- Returns the beginning of the unit that has this time. A week begins on Monday.

@@ -223,7 +223,8 @@ end
 local function decode_from(key, at)
   local part, after = decode_part(key, at)
   if part == nil or not after then
-    error(('the key %s is not one that keys.encode() makes: see its byte %d'):format(keys.text(key), at), 0)
+    local text = i64 and not ffi and native.quote(keys.text(key)) or keys.text(key) -- an app may have passed a stored value
+    error(('the key %s is not one that keys.encode() makes: see its byte %d'):format(text, at), 0)
   end
   if after > #key then return part end
   return part, decode_from(key, after)

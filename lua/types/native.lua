@@ -92,6 +92,11 @@ function native.copy_of_states(known) end
 ---@param text string
 function native.warn(text) end
 
+--- Returns `text`, which is data for an error message. Only the caller sees it: the log and the status hide it.
+---@param text string  in the message, a space must precede it
+---@return string
+function native.quote(text) end
+
 --- Returns the results of a procedure. Ends the call of a strict app if they are a refusal without a reason.
 ---@param ... any
 ---@return any ...

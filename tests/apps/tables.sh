@@ -45,6 +45,15 @@ says $'900\t3\tnew'
 run 1 console "users:update(db, 1, { email = 'e2' })"
 errs "users.email must be unique, and another row has 'e2'"
 
+case_of 'only the caller sees the values in an error'
+run 3 anna call -n shop fill 800 800 e345
+errs "another row has 'e345'"
+until_says 'users.email must be unique, and another row has (hidden)' anna app status -n shop
+run 1 console "users:insert(db, { id = 'e345', email = 'x' })"
+errs "users.id must be an integer, not 'e345'"
+until_says 'users.id must be an integer, not (hidden)' cat "$node_dir/log"
+run 1 grep e345 "$node_dir/log"
+
 case_of 'a push that would misread rows is refused, also in a namespace without an app'
 declare_users integer ''
 run 1 dev app push "$app" -n shop

@@ -80,10 +80,10 @@ function entries.expiry(tx, row_key)
   return at and { expires_ms = at + entries.GRACE_MS }
 end
 
---- Returns a key for a message.
+--- Returns a key for a message. It consists of fields, so the log and the status do not show it.
 ---@param key string
 ---@return string
-function entries.show(key) return keys.text(key:sub(1, 120)) end
+function entries.show(key) return native.quote(keys.text(key:sub(1, 120))) end
 
 --- Says that two rows have the same exclusive key.
 ---@param index flotilla.IndexSchema

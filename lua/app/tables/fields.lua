@@ -45,6 +45,14 @@ function fields.show(x)
   return (type(x) == 'table' or type(x) == 'function') and 'a ' .. type(x) or tostring(x)
 end
 
+--- The same for a value that may be stored, which the log and the status must not show.
+---@param x any
+---@return string
+function fields.quote(x)
+  local is_data = x ~= nil and x ~= null and type(x) ~= 'table'
+  return is_data and native.quote(fields.show(x)) or fields.show(x)
+end
+
 --- Says why a type does not allow a value.
 ---@param path string  TABLE.FIELD
 ---@param kind string
@@ -53,7 +61,7 @@ end
 function fields.mismatch(path, kind, x)
   local wanted = (kind:find '^i' and 'an ' or 'a ') .. kind:gsub('?', '')
   if x == nil or x == null then return ('%s is missing: it must be %s'):format(path, wanted) end
-  return ('%s must be %s, not %s'):format(path, wanted, fields.show(x))
+  return ('%s must be %s, not %s'):format(path, wanted, fields.quote(x))
 end
 
 --- Raises an error unless the field of the table allows the value.

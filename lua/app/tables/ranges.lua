@@ -55,7 +55,7 @@ local function check_range(call, range)
     end
   end
   if range.limit ~= nil and not (type(range.limit) == 'number' and range.limit >= 1 and range.limit % 1 == 0) then
-    error(('the limit of %s must be a whole number from 1, not %s'):format(call, fields.show(range.limit)), 0)
+    error(('the limit of %s must be a whole number from 1, not %s'):format(call, fields.quote(range.limit)), 0)
   end
   return count
 end
@@ -112,7 +112,7 @@ local function scan_of(order, method, range)
   if range.after ~= nil and range.after ~= json.null then
     local key = cursor.decode(range.after)
     if not key or key:sub(1, #order.prefix) ~= order.prefix then
-      error(('`after` must be a cursor that %s has returned, not %s'):format(call, fields.show(range.after)), 0)
+      error(('`after` must be a cursor that %s has returned, not %s'):format(call, fields.quote(range.after)), 0)
     end
     pass(scan, key)
   end

@@ -53,7 +53,7 @@ end
 ---@return string id
 ---@return table row  without a metatable
 local function check_row(t, row)
-  if type(row) ~= 'table' then error(('a row of %s is a table of its fields, not %s'):format(t.name, fields.show(row)), 0) end
+  if type(row) ~= 'table' then error(('a row of %s is a table of its fields, not %s'):format(t.name, fields.quote(row)), 0) end
   local kinds, names, id = t.fields, t.names, ''
   for name, x in pairs(row) do
     if not kinds[name] then fields.check(t, name, x) end
@@ -74,7 +74,7 @@ local DUPLICATE = { __tostring = function(problem) return problem.code .. ': ' .
 ---@param row table
 local function raise_duplicate(t, names, row)
   local paths, values = {}, {}
-  for i, name in ipairs(names) do paths[i], values[i] = t.name .. '.' .. name, fields.show(row[name]) end
+  for i, name in ipairs(names) do paths[i], values[i] = t.name .. '.' .. name, fields.quote(row[name]) end
   local duplicate = table.concat(paths, ', ') -- the caller gets this too
   local message = ('%s must be unique%s, and another row has %s'):format(duplicate, names[2] and ' together' or '',
     table.concat(values, ', '))

@@ -7,6 +7,7 @@
 #include "dispatcher/dispatcher.h"
 #include "parts.h"
 #include "procedure/stats.h"
+#include "script/app.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
@@ -177,6 +178,30 @@ TEST(log_lines_are_escaped_and_limited)
     CHECK_EQ(count_in(&f.log, "suppressed=7"), 1);
     CHECK_EQ(count_in(&f.log, "procedure=pay error=CALL_FAILED reason=\"a\\nb\"\n"), 1);
     CHECK_EQ(count_in(&f.log, "a call has failed"), 1);
+    fixture_close();
+}
+
+static void check_hidden(const char *message, struct bytes quoted, const char *logged)
+{
+    add("pay", (struct procedure_report){
+                   .rc = ERR_CALL_FAILED, .message = BYTES(message), .quoted = quoted });
+    sim_world_run_for(f.world, 3 * SECOND);
+    CHECK_EQ(count_in(&f.log, logged), 1);
+    CHECK_STR(procedure_stats_find(f.node->parts->procedure_stats, SHOP, BYTES("pay"))->error,
+              logged);
+}
+
+TEST(log_and_status_hide_the_data_that_an_error_quotes)
+{
+    static const char quoted[] = "'a'\0'a' b'\0"
+                                 "4",
+                      many[SCRIPT_APP_QUOTED_MAX + 1];
+    struct bytes three = bytes_from(quoted, sizeof quoted);
+    fixture_open();
+    check_hidden("pay.lua:4: 40 rows have 'a' b', 4", three,
+                 "pay.lua:4: 40 rows have (hidden), (hidden)");
+    check_hidden("it is cut off in 'a' ", three, "it is cut off in (hidden)");
+    check_hidden("not 'c'", bytes_from(many, sizeof many), "a message that may quote stored data");
     fixture_close();
 }
 

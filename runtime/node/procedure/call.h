@@ -73,7 +73,8 @@ struct procedure_outcome {
         PROCEDURE_LATE,       /* procedure_is_late() */
     } kind;
     err_t rc;
-    struct buf result, log, events; /* as in struct script_app_call, like the fields below */
+    /* as in struct script_app_call, like the fields below */
+    struct buf result, log, events, quoted;
     bool is_read_only, is_snapshot, has_read_time;
     bool trusts_home;
     bool has_used_app; /* false after commands of Redis that have not looked for a procedure */

@@ -59,6 +59,7 @@ void procedure_call_free(struct procedure_call *c)
     account_hold(&p->large_results, &c->counted, 0);
     buf_free(&c->last.result);
     buf_free(&c->last.log);
+    buf_free(&c->last.quoted);
     buf_free(&c->last.events);
     buf_free(&c->last.locked_key);
     buf_free(&c->last.home);

@@ -101,6 +101,7 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
     report->home = c->home;
     report->user = c->user;
     report->log = buf_bytes(&c->last.log);
+    report->quoted = buf_bytes(&c->last.quoted);
     report->message =
         rc != ERR_OK && rc != ERR_CALL_REFUSED ? buf_bytes(&c->last.result) : BYTES("");
     script_app_take_duplicate(rc, &report->message);

@@ -250,6 +250,7 @@ static uint64_t run_procedure(struct procedure_states *states, struct procedure_
         .result = &c->last.result,
         .reply_max = reply_max_of(c),
         .log = &c->last.log,
+        .quoted = &c->last.quoted,
         .event_classes = stage->event_classes[0] != '\0' ? stage->event_classes : NULL,
         .events = &c->last.events,
         .may_repeat =
@@ -352,6 +353,7 @@ uint64_t procedure_run(struct procedure_states *states, struct procedure_stage *
     if (c->trace != NULL)
         procedure_trace_begin_run(c);
     buf_clear(&c->last.log);
+    buf_clear(&c->last.quoted);
     buf_clear(&c->last.events);
     c->last.has_read_time = c->last.has_used_app = c->last.trusts_home = false;
     c->last.libraries_version = 0;

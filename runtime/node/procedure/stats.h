@@ -16,6 +16,7 @@ struct procedure_report {
     err_t rc;
     struct bytes message;  /* of an error */
     struct bytes log;      /* as in struct script_app_call, of its last run */
+    struct bytes quoted;   /* the same. These parts of `message` are only for the caller */
     uint64_t total_ns;     /* from its arrival, without the time in tx:wait() */
     uint64_t run_ns;       /* on workers */
     uint64_t instructions; /* of its longest run */

@@ -121,6 +121,8 @@ struct script_app_libraries {
                   struct buf *ret, struct err *e);
 };
 
+enum { SCRIPT_APP_QUOTED_MAX = 16 << 10 };
+
 struct script_app_call {
     struct script_app_revision revision;
     struct bytes procedure;
@@ -132,9 +134,12 @@ struct script_app_call {
     size_t reply_max;        /* counts if it is above SCRIPT_APP_REDIS_VALUES_MAX */
     struct buf *log;         /* lines are appended, up to a limit; each ends with a newline */
     struct buf *warnings;    /* the same for likely mistakes, in specs and traces; may be NULL */
-    bool lacks_snapshot;     /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
-    bool may_repeat;         /* of SCRIPT_APP_REDIS: it has no number, and may take effect twice */
-    bool is_redis;           /* the mode of the namespace; the same in all calls of an app */
+    /* The data that messages of the library quote are appended, each with a NUL, until the buffer is longer than
+     * SCRIPT_APP_QUOTED_MAX. May be NULL. */
+    struct buf *quoted;
+    bool lacks_snapshot; /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
+    bool may_repeat;     /* of SCRIPT_APP_REDIS: it has no number, and may take effect twice */
+    bool is_redis;       /* the mode of the namespace; the same in all calls of an app */
     const struct txn_span *region;      /* of its home, for tx:is_near(); NULL: it has none */
     const struct script_app_room *room; /* NULL: only the budget counts */
     const struct script_stop

@@ -27,6 +27,16 @@ static struct script_app *running(lua_State *L)
     return app;
 }
 
+static int l_quote(lua_State *L)
+{
+    const struct script_app_call *call = script_app_of(L)->run.call;
+    const char *text = luaL_checkstring(L, 1);
+    if (call != NULL && call->quoted != NULL && call->quoted->len <= SCRIPT_APP_QUOTED_MAX)
+        must_append(call->quoted, bytes_from(text, strlen(text) + 1));
+    lua_settop(L, 1);
+    return 1;
+}
+
 static int l_spent(lua_State *L)
 {
     struct script_app *app = running(L);
@@ -229,6 +239,7 @@ static int l_crc32c(lua_State *L)
 void script_app_native_open(lua_State *L)
 {
     static const luaL_Reg functions[] = {
+        { "quote", l_quote },
         { "spent", l_spent },
         { "has_written", l_has_written },
         { "exempt", script_app_exempt },
