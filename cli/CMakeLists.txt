@@ -5,10 +5,10 @@ add_layer(cli USES base import eventual txn assert backup recover env uv fields 
   LINKS PkgConfig::libedit PkgConfig::libsodium PkgConfig::libzstd
   FACE cli.h
   SOURCES run.c abbreviations.c primitives.c primitives_data.c primitives_process.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
-          admin.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c config.c console.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_fill.c backup/restore_rows.c backup/restore_rules.c sim.c local_node.c
+          admin.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c config.c console.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_rows.c sim.c local_node.c
           date.c data/at.c data/expiry.c data/resume.c
-          repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c backup/restore_pause.c
-          backup/backup_fetch.c backup/backup_moment.c backup/restore_standby.c repository/changes.c
+          repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c
+          backup/backup_fetch.c backup/backup_moment.c backup/restore_write.c repository/changes.c
   TESTS abbreviations_test.c backup/backup_create_test.c backup/restore_rows_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 target_include_directories(cli_backup_restore_rows_test PRIVATE ${PROJECT_SOURCE_DIR}/client/testing)
@@ -28,6 +28,8 @@ embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua comman
   repository/standby/changes.lua repository/standby/default.lua repository/standby/home.lua repository/standby/journal.lua
   repository/standby/promotion.lua repository/standby/reload.lua repository/standby/replica.lua repository/standby/room.lua
   repository/standby/token.lua repository/standby/update.lua
+  restore/command.lua restore/mark.lua restore/placement.lua restore/policy.lua restore/protection.lua restore/steps.lua
+  restore/targets.lua restore/users.lua
   programs.lua client.lua posix.lua data/call.lua data/child.lua data/lease.lua data/lock.lua data/tso.lua data/txn.lua data/watch.lua
   assertions/author.lua assertions/chain.lua assertions/listing.lua assertions/read.lua assertions/records.lua assertions/search.lua
   assertions/verify.lua demo/cluster.lua demo/counter.lua demo/writers.lua demo/prompt.lua demo/tour.lua demo/traffic.lua

@@ -34,6 +34,7 @@ void backup_head_to_value(const struct backup_head *head, struct value *ret)
         value_put_bytes(value_set(v, "function"), ns->function);
         value_put_bytes(value_set(v, "app"), ns->app);
         value_set_number(v, "replicas", ns->replicas);
+        value_set_number(v, "cluster_version", ns->cluster_version);
     }
 }
 
@@ -71,12 +72,12 @@ struct backup_head backup_head_from_value(const struct value *v,
 
 /* ---- Moments ---- */
 
-struct backup_moment *backup_moment_new(struct cli *cli, char *repository,
+struct backup_moment *backup_moment_new(struct cli *cli, const char *repository,
                                         const struct value *description)
 {
     struct backup_moment *m = must_calloc(1, sizeof *m);
     m->cli = cli;
-    m->repository = repository;
+    m->repository = must_format("%s", repository);
     value_put_copy(&m->description, description);
     m->head = backup_head_from_value(value_get(&m->description, "head"), &m->namespaces);
     m->unread = value_get(description, "groups")->count;
@@ -90,6 +91,7 @@ void backup_moment_free(struct backup_moment *m)
     value_put_nil(&m->description);
     backup_keys_free(&m->seen);
     free(m->namespaces);
+    free(m->repository);
     free(m);
 }
 

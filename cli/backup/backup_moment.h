@@ -9,8 +9,8 @@
 #include "backup_int.h"
 
 struct backup_moment;
-/* Copies the description. `repository` is borrowed. */
-struct backup_moment *backup_moment_new(struct cli *cli, char *repository,
+/* Copies its arguments. */
+struct backup_moment *backup_moment_new(struct cli *cli, const char *repository,
                                         const struct value *description);
 void backup_moment_free(struct backup_moment *m); /* NULL is allowed */
 

@@ -2,16 +2,13 @@
  * JSON. */
 #include "backup_settings.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#include "admin.h"
 #include "base/mode.h"
 #include "base/must.h"
 #include "progress.h"
-#include "policy/policy_files.h"
 
 enum {
     RETRY_MS = 30000, /* for how long a command with a temporary error is repeated */
@@ -169,144 +166,4 @@ size_t backup_script_count(const struct backup_head *head)
     size_t n = list != NULL ? list->count : 0;
     value_free(list);
     return n;
-}
-
-/* Returns the revision that the verb policy.export_with_revision has added to the scripts. NULL: there is none. */
-static struct value *parse_revision_of_scripts(const struct backup_head *head)
-{
-    struct value *list = parse_list(head->scripts), *policy = NULL;
-    if (list != NULL && list->count > 0 && value_get(&list->items[0], "revision") != NULL) {
-        policy = value_new(VALUE_NIL);
-        value_put_copy(policy, value_get(&list->items[0], "revision"));
-    }
-    value_free(list);
-    return policy;
-}
-
-/* Parses backup_head.policy. NULL: nothing was pushed or set. The caller frees the revision. */
-static struct value *parse_policy(const struct backup_head *head)
-{
-    struct value *policy = NULL;
-    if (head->policy.len == 0)
-        policy = parse_revision_of_scripts(head);
-    else if (value_from_json(head->policy, &policy, NULL) != ERR_OK)
-        return NULL;
-    const struct value *params = value_get(policy, "params");
-    if (params != NULL &&
-        (value_get(policy, "files") != NULL || (params->kind == VALUE_MAP && params->count > 0)))
-        return policy;
-    value_free(policy);
-    return NULL;
-}
-
-void backup_mention_settings(const struct cli *cli, const struct backup_head *head)
-{
-    size_t users = backup_user_count(head), scripts = backup_script_count(head);
-    if (users > 0)
-        fprintf(cli->err,
-                "flotilla restore: the backup also has %zu users: run it again with --users\n",
-                users);
-    struct value *policy = parse_policy(head);
-    bool is_pushed = value_get(policy, "files") != NULL;
-    if (policy != NULL)
-        fprintf(cli->err, "flotilla restore: the backup also has a policy: unless you have "
-                          "restored it already, run it again with --policy\n");
-    value_free(policy);
-    if (scripts > 0 && !is_pushed)
-        fprintf(
-            cli->err,
-            "flotilla restore: the backup also has %zu scripts: run it again with --scripts FOLDER\n",
-            scripts);
-}
-
-/* ---- Restoring ---- */
-
-int backup_restore_users(struct cli *cli, const struct backup_head *head)
-{
-    struct value arguments = { 0 }, *answer;
-    size_t users = backup_user_count(head);
-    if (users == 0)
-        return cli_fail(cli, CLI_NO, "the backup has no users");
-    int code = cli_connect(cli);
-    if (code != CLI_OK)
-        return code;
-    value_put_map(&arguments);
-    value_put_bytes(value_set(&arguments, "users"), head->users);
-    code = admin_call(cli, "user.import", &arguments, &answer);
-    value_put_nil(&arguments);
-    if (code != CLI_OK)
-        return code;
-    value_free(answer);
-    fprintf(cli->err, "flotilla restore: %zu users. From now on every node checks its clients\n",
-            users);
-    return CLI_OK;
-}
-
-int backup_restore_policy(struct cli *cli, const struct backup_head *head)
-{
-    struct value *policy = parse_policy(head), *answer = NULL;
-    if (policy == NULL)
-        return cli_fail(cli, CLI_NO,
-                        "the backup has no pushed policy, and no parameters that were set");
-    struct value *arguments = value_new(VALUE_MAP);
-    value_set_text(arguments, "message", "restored from a backup");
-    value_put_copy(value_set(arguments, "params"), value_get(policy, "params"));
-    if (value_get(policy, "files") != NULL)
-        value_put_copy(value_set(arguments, "files"), value_get(policy, "files"));
-    int code = cli_connect(cli);
-    if (code == CLI_OK)
-        code = admin_call(cli, "policy.push", arguments, &answer);
-    if (code == CLI_OK)
-        fprintf(cli->err,
-                "flotilla restore: the policy is saved as revision %" PRIu64
-                ". See that `flotilla policy rules` shows no problem before you restore rows\n",
-                value_get_u64(answer, "revision", 0));
-    value_free(answer);
-    value_free(arguments);
-    value_free(policy);
-    return code;
-}
-
-int backup_restore_app(struct cli *cli, const struct backup_namespace *source, const char *name)
-{
-    struct value *app = NULL, *answer = NULL;
-    if (source->app.len == 0)
-        return CLI_OK;
-    if (value_from_json(source->app, &app, NULL) != ERR_OK || value_get(app, "files") == NULL) {
-        value_free(app);
-        return cli_fail(cli, CLI_NO, "an app in the backup is damaged");
-    }
-    struct value *arguments = value_new(VALUE_MAP);
-    value_set_text(arguments, "namespace", name);
-    value_put_copy(value_set(arguments, "files"), value_get(app, "files"));
-    int code = admin_call(cli, "app.import", arguments, &answer);
-    value_free(answer);
-    value_free(arguments);
-    value_free(app);
-    return code;
-}
-
-bool backup_app_was_paused(const struct backup_namespace *source, uint64_t *still_ms)
-{
-    struct value *app = NULL;
-    bool was_paused = source->app.len > 0 && value_from_json(source->app, &app, NULL) == ERR_OK &&
-                      value_get(app, "still_ms") != NULL;
-    if (was_paused)
-        *still_ms = value_get_u64(app, "still_ms", 0);
-    value_free(app);
-    return was_paused;
-}
-
-int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder)
-{
-    struct value *list = parse_scripts(head);
-    if (list == NULL || list->count == 0) {
-        value_free(list);
-        return cli_fail(cli, CLI_NO, "the backup has no scripts: the node ran the embedded ones");
-    }
-    int code = policy_files_write(cli, list, folder);
-    if (code == CLI_OK)
-        cli_warn(cli, "%zu scripts in %s", list->count, folder);
-    value_free(list);
-    return code;
 }

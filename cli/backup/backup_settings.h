@@ -22,16 +22,3 @@ void backup_settings_free(struct backup_settings *s);
 /* Numbers of users and of scripts in a backup. */
 size_t backup_user_count(const struct backup_head *head);
 size_t backup_script_count(const struct backup_head *head);
-/* Prints how to restore the users and scripts of the backup, if it has any. */
-void backup_mention_settings(const struct cli *cli, const struct backup_head *head);
-/* Creates the users of the backup in the cluster, which must have no users yet. Returns the exit code. */
-int backup_restore_users(struct cli *cli, const struct backup_head *head);
-/* Pushes the policy of the backup, with its parameters. Returns the exit code. */
-int backup_restore_policy(struct cli *cli, const struct backup_head *head);
-/* Pushes the app of a namespace of the backup to the namespace `name`, unless that has one. Returns the exit code. */
-int backup_restore_app(struct cli *cli, const struct backup_namespace *source, const char *name);
-/* Returns true if that app was paused. `*still_ms` then gets the time at which its expiry stood still, or 0. */
-bool backup_app_was_paused(const struct backup_namespace *source, uint64_t *still_ms);
-/* Writes the scripts into `folder`, and creates it if necessary. Fails if one of the files exists already. Returns the
- * exit code. */
-int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder);

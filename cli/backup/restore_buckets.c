@@ -13,25 +13,6 @@ static bool is_for_assertions(const struct target *t)
     return t->mode.kind == MODE_ASSERTION;
 }
 
-void restore_choose_mode(struct restore *r, struct target *t)
-{
-    const char *given = cli_given(r->cli, "buckets");
-    uint64_t buckets;
-    t->mode = mode_parse(t->source->mode);
-    t->slots = t->source_slots = t->mode.slots;
-    if (given == NULL || !cli_number(r->cli, "--buckets", given, UINT16_MAX, &buckets, &r->code))
-        return;
-    if (t->slots.buckets == 0 || buckets == 0) {
-        r->code = cli_usage(r->cli,
-                            "--buckets is at least 1, and requires a hash or assertion namespace");
-        return;
-    }
-    t->slots = (struct slots){ .buckets = (uint32_t)buckets };
-    if (is_for_assertions(t) || t->source->function.len > 0)
-        t->slots.bits = slots_default_bits(t->slots.buckets);
-    t->mode = mode_make(t->mode.kind, t->slots, /* merges */ false);
-}
-
 /* Finds the new slot for a key (`second` is {0}), or for a subject and a predicate. */
 static err_t find_slot(struct target *t, struct bytes first, struct bytes second, uint16_t *ret,
                        struct err *e)
@@ -102,6 +83,6 @@ void restore_place_row(struct restore *r, struct target *t, const struct backup_
         t->slots.bits == t->source_slots.bits)
         restore_write_row(r, t, row);
     else if ((is_for_assertions(t) ? move_assertion : move_key)(r, t, *row, &e) != ERR_OK)
-        r->code = cli_fail(r->cli, CLI_FAILED, "a row of \"%s\" cannot get another bucket: %s",
-                           t->name, e.msg);
+        r->code = cli_fail(r->cli, CLI_FAILED, "a row of \"%.*s\" cannot get another bucket: %s",
+                           (int)t->source->name.len, (const char *)t->source->name.data, e.msg);
 }

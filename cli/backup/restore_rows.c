@@ -8,17 +8,55 @@
 #include "fields/kvrpc.h"
 #include "net/method.h"
 #include "restore_int.h"
+#include "txn/row.h"
 
 enum {
     BATCH_BYTES = 512 << 10,
-    ROW_FIELD = 12, /* field number of a RestoredRow in a command of a batch */
-    FILL_RAW = 1,   /* values of RestoredRow.fill */
+    MARK_CHECK_MS = 1000, /* least time between two checks of the mark */
+    ROW_FIELD = 12,       /* field number of a RestoredRow in a command of a batch */
+    FILL_RAW = 1,         /* values of RestoredRow.fill */
     FILL_VERSIONED = 2,
     FILL_EVENTUAL = 3,
     FILL_MERGED = 4,
     REPLACE_RAW = 5,
     REPLACE_VERSIONED = 6,
 };
+
+/* ---- The mark ---- */
+
+static void on_mark(void *user, const struct flotilla_result *result)
+{
+    struct restore *r = user;
+    struct bytes id = r->mark.restore_id;
+    r->mark.is_reading = false;
+    r->mark.error.code = result->code;
+    snprintf(r->mark.error.message, sizeof r->mark.error.message, "%s", result->message);
+    r->mark.is_replaced = result->code == FLOTILLA_OK &&
+                          (result->value.len == 0 ||
+                           memmem(result->value.data, result->value.len, id.data, id.len) == NULL);
+}
+
+void restore_stop_if_replaced(struct restore *r)
+{
+    const struct flotilla_op get = { .kind = FLOTILLA_OP_GET,
+                                     .ns = r->mark.ns,
+                                     .key = FLOTILLA_TEXT(BACKUP_MARK) };
+    struct flotilla_error *error = &r->mark.error;
+    uint64_t began = progress_now();
+    if (r->mark.ns == 0 || began - r->mark.checked < MARK_CHECK_MS || !may_continue(r))
+        return;
+    do {
+        r->mark.checked = progress_now();
+        r->mark.is_reading = flotilla_submit(r->cli->db, &get, on_mark, r, error) == FLOTILLA_OK;
+        while (r->mark.is_reading && !*r->interrupted)
+            flotilla_wait(r->cli->db, 100);
+    } while ((error->code == FLOTILLA_UNAVAILABLE || error->code == FLOTILLA_DEADLINE_EXCEEDED) &&
+             may_continue(r) && progress_now() - began < WRITE_MS);
+    if (may_continue(r) && error->code != FLOTILLA_OK)
+        r->code = cli_error(r->cli, error);
+}
+
+/* ---- Batches ---- */
 
 static void batch_done(void *user, int code, const char *message, struct flotilla_bytes body);
 
@@ -162,7 +200,7 @@ static struct batch *next_batch(struct restore *r)
 static struct target *target_of(const struct restore *r, uint32_t source_id)
 {
     for (size_t i = 0; i < r->target_count; i++)
-        if (r->targets[i].source_id == source_id)
+        if (r->targets[i].source->id == source_id)
             return &r->targets[i];
     return NULL;
 }
@@ -185,13 +223,12 @@ static unsigned fill_of(const struct restore *r, const struct backup_row *row,
 static void add_row(struct restore *r, const struct backup_row *row, struct target *t)
 {
     enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
-    bool fills = t->fills != 0 || t->mode.kind == MODE_TXN || r->replaces;
+    bool fills = t->fills || t->mode.kind == MODE_TXN || r->replaces;
     bool raw = row->kind == BACKUP_RAW && !fills;
     struct batch *b = r->filling;
     struct buf *to = &r->row;
-    uint32_t ns = t->fills != 0 ? t->fills : t->id;
     if (b->rows == 0) {
-        b->ns = ns;
+        b->ns = t->id;
         buf_clear(&b->key);
         must_append(&b->key, row->key);
     }
@@ -203,7 +240,7 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
         pb_append_fixed64(to, PB_CONTEXT_SEQ, r->last_number);
         pb_append_fixed64(to, PB_CONTEXT_ANSWERED, b->answered);
     }
-    pb_append_u64(to, PB_RESTORED_ROW_NAMESPACE_ID, ns);
+    pb_append_u64(to, PB_RESTORED_ROW_NAMESPACE_ID, t->id);
     pb_append_bytes(to, PB_RESTORED_ROW_KEY, row->key);
     if (raw)
         pb_append_bytes(to, PB_RAW_PUT_REQUEST_VALUE, row->value);
@@ -223,11 +260,26 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
     b->rows++;
 }
 
+/* Warns at the first timer of a target, while there is still time for Ctrl-C. */
+static void note_timer(struct restore *r, struct target *t, const struct backup_row *row)
+{
+    struct txn_side side;
+    if (!t->warns_of_timers || row->kind != BACKUP_RAW || !txn_side_decode(row->value, &side) ||
+        side.row.timer.id == 0)
+        return;
+    t->warns_of_timers = false;
+    cli_warn(
+        r->cli,
+        "\"%.*s\" has timers or jobs. They run when the restore ends, and may change its rows: "
+        "to prevent that, restore it with --paused",
+        (int)t->source->name.len, (const char *)t->source->name.data);
+}
+
 void restore_write_row(struct restore *r, struct target *t, const struct backup_row *row)
 {
     if (next_batch(r) == NULL)
         return;
-    restore_note_timer(r, t, row);
+    note_timer(r, t, row);
     add_row(r, row, t);
     if (r->filling->body.len < BATCH_BYTES && r->filling->rows < BATCH_ROWS)
         return;
@@ -275,7 +327,7 @@ void restore_copy_rows(struct restore *r)
         if (r->code == CLI_OK)
             r->code = code;
         end = end || !may_continue(r);
-        if (end || r->all_written)
+        if (end)
             continue;
         buf_clear(&r->block);
         must_append(&r->block, rows);

@@ -38,6 +38,8 @@ static const struct method {
       &PbBackupReadResponse_descriptor, 60000 },
     { "BackupEnd", NET_BACKUP_END, &PbBackupEndRequest_descriptor, &PbBackupEndResponse_descriptor,
       2000 },
+    { "RestoreBegin", NET_RESTORE_BEGIN, &PbRestoreBeginRequest_descriptor,
+      &PbRestoreBeginResponse_descriptor, 60000 },
     { "RestoreEnd", NET_RESTORE_END, &PbRestoreEndRequest_descriptor,
       &PbRestoreEndResponse_descriptor, 60000 },
 };
@@ -85,7 +87,8 @@ err_t changes_request(struct cli *cli, const char *name, const struct value *req
                          w.method->timeout_ms, answered, &w, &w.error) != FLOTILLA_OK)
         w.has_ended = true;
     buf_free(&body);
-    while (!w.has_ended && !*interrupted)
+    /* Ctrl-C does not end RestoreEnd: the user must know whether the namespaces have their names. */
+    while (!w.has_ended && (!*interrupted || w.method->number == NET_RESTORE_END))
         flotilla_wait(cli->db, 100);
     if (!w.has_ended) { /* the request points to `w` */
         flotilla_close(cli->db);

@@ -319,6 +319,37 @@ static err_t read_head(struct call *c)
     return ERR_OK;
 }
 
+/* ---- Restores ---- */
+
+static struct backup_chain *chain_of(const struct call *c)
+{
+    return (struct backup_chain *)(uintptr_t)c->in[0].u64;
+}
+
+static err_t open_backup(struct call *c)
+{
+    c->code = restore_open_backup(c->cli, &c->in[0], c->in[1].boolean, c->ret);
+    return ERR_OK;
+}
+
+static err_t write_backup(struct call *c)
+{
+    c->code = restore_write_backup(c->cli, chain_of(c), &c->in[1], c->ret);
+    return ERR_OK;
+}
+
+static err_t close_backup(struct call *c)
+{
+    backup_chain_close(chain_of(c));
+    return ERR_OK;
+}
+
+static err_t parse_mode(struct call *c)
+{
+    restore_parse_mode(c->bytes[0], (uint32_t)c->in[1].number, c->in[2].boolean, c->ret);
+    return ERR_OK;
+}
+
 /* ---- Changes ---- */
 
 static err_t request(struct call *c)
@@ -394,6 +425,8 @@ int repository_mechanism(struct cli *cli, const struct value *in, struct value *
         ROW(read_head),        ROW(request),        ROW(seal),
         ROW(unseal),           ROW(divide_changes), ROW(largest_change),
         ROW(find_changes),     ROW(write_standby),  ROW(to_json),
+        ROW(open_backup),      ROW(write_backup),   ROW(close_backup),
+        ROW(parse_mode),
     };
     const struct value *arguments = value_get(in, "arguments");
     value_put_map(ret);

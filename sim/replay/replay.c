@@ -286,6 +286,15 @@ REQUEST(list_scopes)
     return rc;
 }
 
+REQUEST(show_rules)
+{
+    struct pd_view view = { 0 };
+    err_t rc = pd_get_view(r->pd, &view, e);
+    if (view.rules != NULL)
+        value_put_copy(ret, view.rules->tree);
+    return rc;
+}
+
 static void copy_result(void *ret, err_t rc, const char *error, struct value *result)
 {
     (void)error;
@@ -320,6 +329,7 @@ err_t sim_replay_call(struct sim_replay *r, const char *name, const struct value
         { "replay.hurry", hurry },
         { "replay.describe", describe },
         { "replay.scopes", list_scopes },
+        { "replay.rules", show_rules },
         { "replay.add_store", add_store },
         { "replay.change_store", change_store },
         { "replay.set_load", set_load },

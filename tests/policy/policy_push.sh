@@ -94,7 +94,9 @@ echo "return { params = { open = { type = 'boolean', default = true, doc = 'x' }
 run 0 "$f" policy push "$tmp/pulled" --no-preview
 run 0 "$f" policy set rules.all.open false
 errs 'rule all cannot hold'
-run 0 "$f" restore "$tmp/backup"
+run 1 "$f" restore "$tmp/backup"
+errs 'rule all forbids store 1'
+run 0 "$f" restore "$tmp/backup" --ignore-rules
 errs 'rows may reach stores that a rule forbids'
 errs 'unless you have restored it already'
 

@@ -17,6 +17,7 @@ local actions = { run = run.back_up, prune = run.prune, read_group = moments.rea
 -- These load the client library, which the others do not need.
 function actions.follow(given) return require 'repository.follow'(given) end
 function actions.standby(given) return require 'repository.standby'(given) end
+function actions.restore(given) return require 'restore.command'(given) end
 function actions.changes(given) return require 'repository.key_changes'(given) end
 
 --- Adds what is missing of the keys and the repository, so it may be repeated.

@@ -6,7 +6,7 @@
 --   segments   [ 1       [ 12 [ 123    [ 12      [ 1                       between two boundaries the rules are the same
 local scopes = {}
 
-local RESTORING_NAME_BYTES = 45 -- of the final name, in a temporary one (cli/backup/restore.c)
+local RESTORING_NAME_BYTES = 45 -- of the final name, in a temporary one (cli/lua/restore/targets.lua)
 
 ---@class kv.Range: kv.GappedRange
 ---@field from string  the first encoded key

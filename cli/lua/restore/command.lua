@@ -1,0 +1,103 @@
+-- flotilla restore. cli/backup/restore.c has its options.
+
+local cli = require 'cli'
+local native = require 'repository.native'
+local policy = require 'restore.policy'
+local users = require 'restore.users'
+
+local OF_STANDBY = { 'follow', 'promote', 'alert-after', 'as-is', 'stopped-at', 'force' }
+
+---@class restore.Backup a result of native.open_backup()
+---@field chain any  its files
+---@field head restore.Head
+
+--- Runs --users. It succeeds if the cluster has these users already, as after a restore of all namespaces.
+---@param head restore.Head
+local function restore_users(head)
+  local saved = users.parse(head.users)
+  if not saved[1] then cli.fail(cli.NO, 'the backup has no users') end
+  local present = users.in_cluster(saved)
+  if present == 'own' then
+    cli.fail(cli.NO, 'the cluster has users already, which differ from those of the backup. To replace them, remove them first with '
+      .. '`flotilla cluster open`')
+  end
+  local _, missing = users.import({ users = saved, replace = present == 'saved' or nil }, {})
+  cli.note(('flotilla restore: %d users. From now on every node checks its clients\n'):format(#saved))
+  if missing[1] then
+    cli.fail(cli.NO, 'the users lack their rights to namespaces that do not exist: restore %s, and run this again',
+      table.concat(missing, ', '))
+  end
+end
+
+---@param head restore.Head
+---@param given table
+local function restore_policy(head, given)
+  local saved = policy.of_backup(head)
+  if not saved.is_pushed and not next(saved.params) then
+    cli.fail(cli.NO, 'the backup has no pushed policy, and no parameters that were set')
+  end
+  cli.note(('flotilla restore: the policy is saved as revision %d\n'):format(policy.push(saved, nil, given['loosen-rules'] ~= nil)))
+end
+
+---@param head restore.Head
+---@param folder string
+local function restore_scripts(head, folder)
+  local files = policy.scripts_of(head)
+  if not files[1] then cli.fail(cli.NO, 'the backup has no scripts: the node ran the embedded ones') end
+  cli.write_policy(folder, files)
+  cli.warn('%d scripts in %s', #files, folder)
+end
+
+--- Says what a restore of all namespaces has left in the backup.
+---@param head restore.Head
+---@param plan restore.Plan
+local function mention_the_rest(head, plan)
+  local function mention(format, ...) cli.note('flotilla restore: ' .. format:format(...) .. '\n') end
+  local saved, user_count = policy.of_backup(head), #users.parse(head.users)
+  if head.users == '' then mention 'the backup could not save users: if its cluster had any, create them now' end
+  if plan.options.without_users and user_count > 0 then mention('the backup also has %d users: run it again with --users', user_count) end
+  if (saved.is_pushed or next(saved.params)) and (plan.options.ignore_rules or plan.keeps_policy) then
+    mention 'the backup also has a policy: unless you have restored it already, run it again with --policy'
+  end
+  if saved.files and not saved.is_pushed then
+    mention('the backup also has %d scripts: run it again with --scripts FOLDER', #saved.files)
+  end
+end
+
+---@param given table
+local function check_options(given)
+  local as, parts = given.as, 0
+  for _, name in ipairs { 'namespace', 'users', 'policy', 'scripts' } do parts = parts + (given[name] and 1 or 0) end
+  if as and not given.namespace then
+    cli.usage '--as requires --namespace, the namespace to restore under the new name'
+  elseif as and (#as > 64 or not as:find '^[a-z0-9_-]+$' or as == 'default') then
+    cli.usage('"%s" cannot be the name of a new namespace', as)
+  elseif given.buckets and not given.namespace then
+    cli.usage '--buckets requires --namespace, the namespace that gets them'
+  elseif parts > 1 then
+    cli.usage '--policy, --users, --scripts and --namespace cannot be used together: run a separate restore for each'
+  elseif given['loosen-rules'] and not given.policy then
+    cli.usage '--loosen-rules requires --policy. To restore rows without the rules of the backup, give --ignore-rules'
+  end
+end
+
+---@param given table
+---@param backup restore.Backup
+local function restore(given, backup)
+  if given.scripts then return restore_scripts(backup.head, given.scripts) end
+  if given.policy then return restore_policy(backup.head, given) end
+  if given.users then return restore_users(backup.head) end
+  local plan = require 'restore.steps'(given, backup)
+  if not given.namespace then mention_the_rest(backup.head, plan) end
+end
+
+---@param given table  the options, and in `with` the names of the files
+return function(given)
+  for _, name in ipairs(OF_STANDBY) do
+    if given[name] and given.with[2] then cli.usage 'name only the repository: --at chooses one of its backups' end
+    if given[name] then return require 'repository.standby'(given) end
+  end
+  check_options(given)
+  local backup = native.open_backup(given.with, not (given.scripts or given.policy or given.users))
+  cli.finally(function() native.close_backup(backup.chain) end, restore, given, backup)
+end

@@ -1,0 +1,114 @@
+-- The users and revocations of a backup, as user.export has written them: a list of users, the first of which may have `revoked`,
+-- or a map with only that field. Grants name their namespaces, and the cluster stores ids. So a grant for a temporary name lasts
+-- when the namespace gets its own.
+
+local cli = require 'cli'
+local client = require 'client'
+local families = require 'lib.families'
+local native = require 'repository.native'
+
+local users = {}
+
+local GRANTS = { 'keys', 'apps' } -- the lists of a user that name namespaces
+
+---@param text string  the JSON of a backup
+---@return table  without items if there are no users
+function users.parse(text)
+  local saved = cli.json(text)
+  return type(saved) == 'table' and saved or {}
+end
+
+--- Returns the users with other namespaces in their grants. A grant is left out if `rename` returns nothing.
+---@param list table
+---@param rename fun(name: string): string?
+---@return table
+function users.with_grants(list, rename)
+  local copy = cli.json(native.to_json(list))
+  for _, user in ipairs(copy) do
+    for _, field in ipairs(GRANTS) do
+      local kept = {}
+      for _, grant in ipairs(user[field] or {}) do
+        grant.namespace = grant.namespace == '*' and '*' or rename(grant.namespace)
+        kept[#kept + 1] = grant.namespace and grant or nil
+      end
+      user[field] = user[field] and kept
+    end
+  end
+  return copy
+end
+
+---@param list table
+---@return string  the same text for the same users, rights and passwords
+local function describe(list)
+  local lines = {}
+  for _, user in ipairs(list) do
+    lines[#lines + 1] = ('%q %q %s'):format(user.name, user.password_hash or '', table.concat(user.rights or {}, ' '))
+    for _, field in ipairs(GRANTS) do
+      for _, grant in ipairs(user[field] or {}) do
+        lines[#lines + 1] = ('%q %q %s %q'):format(user.name, grant.namespace, grant.right or tostring(grant.write), grant.prefix or '')
+      end
+    end
+  end
+  table.sort(lines)
+  return table.concat(lines, '\n')
+end
+
+---@return table<string, table>  the rows of namespace.list by their names
+local function list_namespaces()
+  local by_name = {}
+  for _, namespace in ipairs(cli.call 'namespace.list') do by_name[namespace.name] = namespace end
+  return by_name
+end
+
+--- Says whose users the cluster has. Grants for namespaces that are missing or not finished do not count.
+---@param saved table  of users.parse()
+---@return 'none'|'saved'|'own'
+function users.in_cluster(saved)
+  if not cli.call('user.list')[1] then return 'none' end
+  local namespaces = list_namespaces()
+  local function if_finished(name) return namespaces[name] and not namespaces[name].restoring and name or nil end
+  local present = describe(users.with_grants(cli.call 'user.export', if_finished))
+  return present == describe(users.with_grants(saved, if_finished)) and 'saved' or 'own'
+end
+
+---@class restore.Import the arguments of user.import
+---@field users table  of users.parse()
+---@field replace boolean?
+---@field only_revoked boolean?
+---@field spare_sender boolean?
+
+---@param import restore.Import
+---@param list table  in place of its users
+---@return table
+local function arguments_of(import, list)
+  return { users = native.to_json(list), replace = import.replace, only_revoked = import.only_revoked, spare_sender = import.spare_sender }
+end
+
+--- Returns why the cluster would refuse an import, for example because it would lock out the caller; nil if it would not.
+---@param import restore.Import
+---@return string?
+function users.why_refused(import)
+  local arguments = arguments_of(import, import.users)
+  arguments.check = true
+  local _, err = client.open():admin('user.import', native.to_json(arguments))
+  if err and client.is_outage(err) then client.fail(err) end
+  return err and err.message
+end
+
+--- Imports users and revocations. Returns the result of user.import, and the missing namespaces whose grants were left out.
+---@param import restore.Import
+---@param names table<string, string>  the present names of namespaces that will be renamed
+---@return table
+---@return string[]
+function users.import(import, names)
+  local namespaces, missing, is_missing = list_namespaces(), {}, {}
+  local list = users.with_grants(import.users, function(name)
+    name = names[name] or name
+    if namespaces[name] then return name end
+    if not (is_missing[name] or families.restored_as(name) or import.only_revoked) then missing[#missing + 1] = name end
+    is_missing[name] = true
+  end)
+  return cli.call('user.import', arguments_of(import, list)), missing
+end
+
+return users
