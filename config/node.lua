@@ -29,13 +29,13 @@ return {
   allow_faults = false,
 
   -- Certificates of your own for TLS 1.3, as PEM files, which are read again when they change. Without them the cluster
-  -- makes its own in data_dir. Connections from the node's own machine over loopback need no encryption.
+  -- makes its own in data_dir. Until there are users, connections over loopback need no encryption.
   tls = {
     cert_file = '',
     key_file = '',
     ca_file = '',
     -- The common names in the certificates of all nodes, such as 'store1,store2' or '*.db.example.com'. Other
-    -- certificates are users'. If it is empty, every certificate for servers (serverAuth) has the rights of a store.
+    -- certificates are users'. It may be empty only if `flotilla cert node` has made those of all nodes.
     node_names = '',
     -- PEM: revocation lists (CRL) of the authority in ca_file. The certificates on them are refused.
     crl_file = '',
@@ -105,15 +105,15 @@ return {
     idle_s = '1h',
   },
 
-  -- The HTTP server: a web page that shows the cluster, and /metrics, /healthz and /readyz. Over loopback it needs no
-  -- password.
+  -- The HTTP server: a web page that shows the cluster, and /metrics, /healthz and /readyz. Over loopback the last three
+  -- need no password. Nor does the page, until the cluster has users.
   http = {
     -- Empty: off. A node with TLS also serves HTTPS at this address. Other machines must use HTTPS, with a certificate
     -- or the password of a user, unless the next options allow plain HTTP.
     address = '127.0.0.1:7780',
     -- true lets other machines read metrics and health over plain HTTP, without a user.
     allow_remote = false,
-    -- true lets other machines read the web page over plain HTTP too. It shows keys of the stored data.
+    -- true lets other machines read the web page over plain HTTP too, until there are users. It shows stored keys.
     allow_remote_page = false,
     -- true serves keys, transactions and watches as JSON under /v1. If the cluster has users, they need HTTPS.
     data_api = false,

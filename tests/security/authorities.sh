@@ -112,9 +112,9 @@ run 0 as anna kv get k
 case_of "a * in node_names matches no user, and no user gets a node's name"
 restart db1 ours.crt '*' "policy = { session_deadline_ms = '100s', session_instructions = 1000000000000 },"
 until_does as shop kv put k v
-"$f" --certs "$tmp/shop" console --eval "kv.put('begun', 'v') while true do status() end" 2>"$tmp/console.err" &
+"$f" --certs "$tmp/shop" console --eval 'while true do status() end' 2>"$tmp/console.err" &
 console=$!
-until_does as anna kv get begun
+until_does grep 'console opened.*node:shop' "$tmp/log"
 run 0 as anna user create shop
 wait $console
 until_does grep 'connection was ended.*a user has the name' "$tmp/log"
