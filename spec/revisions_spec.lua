@@ -33,6 +33,20 @@ describe('revisions', function()
     assert.equal('unset a.on', change { unsets = 'a.on' })
   end)
 
+  it('take the rules of another one, with the files that these require and their parameters', function()
+    local function files(texts)
+      local list = {}
+      for name, text in pairs(texts) do list[#list + 1] = { name = name, text = text } end
+      return list
+    end
+    local good = { files = files { ['split.lua'] = 'good', ['rules/old.lua'] = '' }, params = { ['split.n'] = 1, ['rules.old.n'] = 1 } }
+    local rule = "return require 'lib.areas'"
+    revisions.take_rules(good, { files = files { ['split.lua'] = 'bad', ['rules/eu.lua'] = rule, ['lib/areas.lua'] = 'eu' },
+      params = { ['split.n'] = 2, ['rules.eu.n'] = 2 } })
+    assert.same({ ['split.lua'] = 'good', ['rules/eu.lua'] = rule, ['lib/areas.lua'] = 'eu' }, revisions.texts(good))
+    assert.same({ ['split.n'] = 1, ['rules.eu.n'] = 2 }, good.params)
+  end)
+
   it('have their dates in UTC', function()
     for seconds = 1.7e9, 4.2e9, 86400 * 17 + 3661 do
       local row = revisions.rows({ { at_ms = seconds * 1000, who = '', action = 'push' } })[1]

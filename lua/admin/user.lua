@@ -50,11 +50,14 @@ local function import(arguments, host)
     if item.is_of_sender then lockout = ('your certificate ("%s") is among the imported revocations'):format(facts.sender) end
     revoked[#revoked + 1] = not item.is_of_sender and { name = item.name, serial = item.serial, time_ms = item.time_ms } or nil
   end
-  if lockout and not arguments.spare_sender then
+  if lockout and not (arguments.spare_sender and facts.is_user) then
     error(("FAILED_PRECONDITION: %s, so you would be locked out: use an administrator's certificate"):format(lockout), 0)
   end
   local result = { spared = lockout }
   if arguments.check then return result end
+  if arguments.standby_owner and host.call('backup.status', { with_cluster = true }).owner ~= arguments.standby_owner then
+    error('FAILED_PRECONDITION: another process has taken over the standby', 0)
+  end
   local sets_users = not arguments.only_revoked and (facts.has_users or arguments.replace)
   if sets_users and not arguments.replace and host.call('user.list')[1] then
     error('FAILED_PRECONDITION: the cluster has users already, and an import replaces them only if it is told to', 0)
@@ -192,6 +195,7 @@ opened with the old password lose all rights.
       { name = 'replace', type = 'boolean', doc = 'they replace the users that the cluster has' },
       { name = 'only_revoked', type = 'boolean', doc = 'imports only the revocations' },
       { name = 'spare_sender', type = 'boolean', doc = 'you remain an administrator, and your certificate remains valid' },
+      { name = 'standby_owner', type = 'string', doc = 'nothing is done unless the record of the standby has this name' },
       { name = 'check', type = 'boolean', doc = 'changes nothing, and only fails if the users cannot be had, or would lock you out' },
     },
     run = import,

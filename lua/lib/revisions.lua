@@ -69,6 +69,27 @@ function revisions.compare(old, new)
   return list
 end
 
+--- Gives a revision the rules of another one in place of its own: their files, the files that these require, and their parameters.
+---@param revision kv.Revision
+---@param from kv.Revision
+function revisions.take_rules(revision, from)
+  local texts, theirs, is_taken = revisions.texts(revision), revisions.texts(from), {}
+  local function take(name)
+    if is_taken[name] then return end
+    is_taken[name], texts[name] = true, theirs[name]
+    for module in (theirs[name] or ''):gmatch 'require%s*%(?%s*["\']([%w_.-]+)' do take(module:gsub('%.', '/') .. '.lua') end
+  end
+  for _, name in ipairs(from.files and keys_of(texts, theirs) or {}) do
+    if name:find '^rules/' then take(name) end
+  end
+  for _, name in ipairs(keys_of(revision.params, from.params)) do
+    if name:find '^rules%.' then revision.params[name] = from.params[name] end
+  end
+  local files = {}
+  for i, name in ipairs(keys_of(texts, {})) do files[i] = { name = name, text = texts[name] } end
+  revision.files = files[1] and files
+end
+
 --- Returns a time such as 2026-03-01 09:31, in UTC.
 ---@param at_ms number
 ---@return string

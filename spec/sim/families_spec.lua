@@ -139,6 +139,9 @@ describe('a hard rule for a family', function()
       assert.matches('oops', last_error())
       assert.matches('an automatic rollback keeps the hard rules', c:ask('policy.rules').held)
       assert.same({ 'eu', 'us', 'holds' }, { areas 'tenant-a', areas 'shop', rows('tenants').status })
+      local saved = {} -- by a backup
+      for i, file in ipairs(c:admin('backup.read_policy').files) do saved[i] = file.name end
+      assert.same({ 'lib/unused.lua', 'rules/home.lua', 'rules/tenants.lua' }, saved)
     end)
   end
 

@@ -77,6 +77,13 @@ local function export(verb)
   return value and native.to_json(value)
 end
 
+--- Returns true if the node lacks the verb backup.read_policy, as release 0.7 does.
+---@return boolean
+local function is_old()
+  local status = cli.ask 'backup.read_last_good'
+  return status ~= nil and status.event_classes == nil
+end
+
 -- For each kind of row (runtime/pd/README.md), a function that returns the settings which it stands for; nil: that has failed. Only
 -- an app can be read as it was. The others are read as they are now, which is usually a second later.
 ---@type table<string, fun(id: string): repository.Settings?>
@@ -86,7 +93,7 @@ local READERS = {
     return users and { users = users }
   end,
   ['revision|'] = function()
-    local policy, scripts = export 'policy.revision', export 'policy.export'
+    local policy, scripts = export 'backup.read_policy' or is_old() and export 'policy.revision', export 'policy.export'
     return policy and scripts and { policy = policy, scripts = scripts } or nil
   end,
   ['app|'] = function(id)
@@ -103,7 +110,13 @@ local READERS = {
     return status and all
   end,
 }
-READERS.revoked, READERS.namespace_pauses = READERS.users, READERS.replicas
+READERS.revoked, READERS.redis, READERS.namespace_pauses = READERS.users, READERS['revision|'], READERS.replicas
+
+--- After an automatic rollback, the table of hard rules decides which rules belong to the policy.
+function READERS.rules()
+  local revision = cli.ask 'policy.revision'
+  return revision and (revision.is_automatic and READERS['revision|'] '' or not revision.is_automatic and {}) or nil
+end
 local SUBJECTS = {
   users = 'a user or a right', revoked = 'a revocation', ['revision|'] = 'the policy', replicas = 'a number of replicas',
   namespace_pauses = 'a pause',

@@ -38,6 +38,20 @@ local function record_receipt(backup, host)
   return { is_recorded = false }
 end
 
+--- Returns the policy that a restore must push, and the options of Redis.
+---@param host kv.Host
+---@return table
+local function read_policy(_, host)
+  local revision, status = host.call('policy.revision'), host.call('backup.status', { with_cluster = true })
+  if revision.is_automatic and status.retains_rules ~= false then
+    local failed = host.call('policy.revision', { revision = revision.revision - 1 })
+    revision.files = revision.files or failed.files and host.call('policy.export')
+    require('lib.revisions').take_rules(revision, failed)
+  end
+  revision.event_classes = status.event_classes ~= '' and status.event_classes or nil
+  return revision
+end
+
 ---@type kv.Verb[]
 return {
   {
@@ -73,6 +87,25 @@ repository, until `flotilla backup run` makes one in another.
     name = 'backup.read_last_good', request = 'backup.status', command = false,
     doc = 'The shipped backup.status, with the marks and the clock of the cluster, for `backup run`.',
     run = function(_, host) return host.call('backup.status', { with_cluster = true }) end,
+  },
+  {
+    name = 'backup.read_policy', request = 'policy.revision', run = read_policy, command = false,
+    doc = 'The revision in force, with the hard rules that an automatic rollback has retained; for backups.',
+  },
+  {
+    name = 'backup.read_bounds', request = 'backup.status', command = false,
+    doc = "The keys of a namespace at which other hard rules begin, as `bounds` in hex; for a standby's journal.",
+    args = { { name = 'bounds_in', type = 'integer', required = true, min = 1, max = 2 ^ 32 - 1, doc = 'the id of the namespace' } },
+  },
+  {
+    name = 'backup.restore_event_classes', request = 'redis.notify', command = false,
+    doc = "Sets Redis's notify-keyspace-events, unless the cluster has a value; for restores.",
+    args = { { name = 'classes', type = 'string', required = true, doc = 'as backup.read_policy has returned them' } },
+    run = function(arguments, host)
+      local own = host.call('backup.status', { with_cluster = true }).event_classes
+      if (own or '') == '' then host.call('redis.notify', arguments) end
+      return { classes = (own or '') == '' and arguments.classes or own }
+    end,
   },
   {
     name = 'backup.record_last_good', request = 'backup.record', command = false,

@@ -224,6 +224,7 @@ struct value *node_users_check_import(struct node *n, const struct value *argume
             stays |= is_admin(user) &&
                      bytes_equal(value_get_bytes(user, "name", BYTES("")), sender.name);
         value_put_bytes(value_set(ret, "sender"), sender.name);
+        value_set_bool(ret, "is_user", sender.kind == NODE_SENDER_USER);
         value_set_bool(ret, "has_users", has_users);
         value_set_bool(ret, "stays_admin", stays);
         rc = node_revoked_check_import(n, list_of(common_of(copy), "revoked"), sender,

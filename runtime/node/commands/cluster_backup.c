@@ -1,8 +1,11 @@
 /* Commands about the last good backup (pd/last_backup.h), and the changes since (pd/archive.h). */
 #include <stdio.h>
 
+#include "base/codec.h"
 #include "base/duration.h"
+#include "base/hex.h"
 #include "base/hlc.h"
+#include "base/must.h"
 #include "base/units.h"
 #include "cluster/write_stop.h"
 #include "cluster_commands.h"
@@ -11,6 +14,8 @@
 #include "pd/last_backup.h"
 #include "pd/paused.h"
 #include "pd/redis_options.h"
+#include "pd/revisions.h"
+#include "pd/rules.h"
 #include "pd/version.h"
 
 static void set_time(struct value *map, const char *name, uint64_t ms)
@@ -41,6 +46,36 @@ static void add_settings(void *user, const struct storage_namespace *ns)
         value_set_number(v, "still_ms", (double)hlc_physical(pause.still_at));
 }
 
+/* Returns true if an automatic rollback has restored other hard rules than those in force, or that is not known yet. */
+static bool retains_rules(struct node *n)
+{
+    struct pd_view view;
+    struct value rules = { 0 };
+    if (!value_get_bool(pd_revisions_in_force(n->pd), "is_automatic", false))
+        return false;
+    if (pd_get_recent_view(n->pd, &view, NULL) == ERR_OK)
+        pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), &rules);
+    bool is_in_force = value_get_bool(&rules, "in_force", false);
+    value_put_nil(&rules);
+    return !is_in_force;
+}
+
+/* Lists in hex the keys of a namespace at which other hard rules begin to hold. */
+static err_t describe_bounds(struct node *n, uint32_t ns, struct value *list, struct err *e)
+{
+    struct pd_view view;
+    err_t rc = pd_get_stores(n->pd, &view, e);
+    for (size_t i = 0; rc == ERR_OK && view.rules != NULL && i < view.rules->segment_count; i++) {
+        struct bytes key = view.rules->segments[i].from;
+        if (key.len <= sizeof ns || load_u32_be(key.data) != ns)
+            continue;
+        struct value *hex = value_add(list);
+        value_put_text(hex, "");
+        must(hex_encode(bytes_from(key.data + sizeof ns, key.len - sizeof ns), &hex->bytes));
+    }
+    return rc;
+}
+
 /* Adds what the commands for repositories must know about the cluster itself. */
 static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
 {
@@ -50,6 +85,7 @@ static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
     value_set_text(ret, "state", archive->state);
     value_set_number(ret, "reported_ms", (double)archive->reported_ms);
     value_set_bool(ret, "can_register", pd_version(n->pd) >= PD_VERSION_REPOSITORIES);
+    value_set_bool(ret, "retains_rules", retains_rules(n));
     value_set_text(ret, "event_classes", pd_get_event_classes(n->pd));
     storage_namespaces(n->store, add_settings,
                        &(struct settings){ n->pd, value_set_list(ret, "namespaces") });
@@ -177,6 +213,9 @@ NODE_CLUSTER_COMMAND(backup_status)
     set_unless_empty(ret, "problem", problem);
     describe_changes(n, with_cluster, ret);
     node_write_stop_describe(pd_paused_get(n->pd, PD_PAUSED_WRITES).still_at, ret);
+    if (value_get(arguments, "bounds_in") != NULL)
+        return describe_bounds(n, (uint32_t)value_get_u64(arguments, "bounds_in", 0),
+                               value_set_list(ret, "bounds"), e);
     if (with_cluster)
         return describe_cluster(n, ret, e);
     describe_stores_near_limit(n, ret);
