@@ -74,6 +74,12 @@ describe('a backup repository', function()
     assert.same({ 0, 50, 51 }, prune { ms = 1 })
   end)
 
+  it('lets no incomplete backup take the place of another one', function()
+    for day = 0, 2.5, 0.5 do manifests[add(day, true)].incomplete = day >= 1.5 and 1 or nil end
+    assert.same({ 0.5, 1, 1.5, 2, 2.5 }, prune { daily = 2 })
+    assert.same({ 0.5, 1, 1.5, 2, 2.5 }, prune { ms = 1 })
+  end)
+
   it('keeps a damaged backup as long as a good one, and the good one before it', function()
     for day = 0, 2.5, 0.5 do add(day, true) end
     files[list()[4].name .. '.damaged'] = { ms = 0 }

@@ -52,7 +52,8 @@ struct target {
     const char *name; /* "-": standard output */
     /* The path "FILE.partial". NULL before the file is opened, after it is renamed, and for standard output. */
     char *partial;
-    int fd;                  /* -1: not open */
+    char *beside; /* the path "FILE.incomplete", if the backup was given that name; else NULL */
+    int fd;       /* -1: not open */
     struct backup_disk disk; /* its `fd` is -1 for standard output and S3 */
     struct sealed *sealed;   /* the stream into a repository; `fd` is then its folder */
     const volatile sig_atomic_t *interrupted; /* set by Ctrl-C */
@@ -190,10 +191,15 @@ static int target_open(struct cli *cli, struct target *t)
 
 /* Syncs the complete file, renames it from "FILE.partial" to "FILE", and syncs its folder to make the rename durable.
  * Does nothing for standard output. */
-static err_t target_finish(struct target *t, struct err *e)
+static err_t target_finish(struct target *t, bool is_incomplete, struct err *e)
 {
+    struct stat older;
     if (t->partial == NULL)
         return ERR_OK;
+    if (is_incomplete && stat(t->name, &older) == 0 && older.st_size > 0) {
+        must(asprintf(&t->beside, "%s.incomplete", t->name) < 0 ? ERR_NOMEM : ERR_OK);
+        t->name = t->beside;
+    }
     if (fsync(t->fd) != 0 || rename(t->partial, t->name) != 0)
         return err_errno(e, errno, "could not finish %s", t->name);
     const char *slash = strrchr(t->name, '/');
@@ -216,6 +222,7 @@ static err_t target_finish(struct target *t, struct err *e)
 /* Closes the file. Removes it if target_finish() has not renamed it. */
 static void target_close(struct target *t)
 {
+    free(t->beside);
     if (t->partial != NULL)
         unlink(t->partial);
     if (strcmp(t->name, "-") != 0 && t->fd >= 0)
@@ -229,7 +236,7 @@ static void target_close(struct target *t)
 struct backup {
     struct cli *cli;
     struct target target;
-    bool whole; /* the file is complete and has its final name */
+    bool whole; /* the file is written to its end, and has its final name */
     struct progress progress;
     volatile sig_atomic_t *interrupted;
     struct backup_chain *since; /* the file of --since, or NULL */
@@ -571,6 +578,16 @@ static bool find_changes(struct backup *b)
     return true;
 }
 
+/* Returns what the backup is known to lack, once its rows are read. NULL: nothing. */
+static const char *why_incomplete(const struct backup *b)
+{
+    for (size_t i = 0; i < b->begun->n_parts; i++)
+        if (b->begun->parts[i]->left_out > 0)
+            return "it lacks writes to eventual namespaces";
+    return backup_fetch_confirmed(b->fetch).disputed > 0 ? "it was read from replicas that differ"
+                                                         : b->settings.problem;
+}
+
 /* Writes the head of the backup. False: an error was printed, and the backup has failed. */
 static bool begin_file(struct backup *b)
 {
@@ -603,11 +620,11 @@ static void attempt(struct backup *b)
     warn_about_missing_writes(b);
     backup_disk_update(b->cli, &b->target.disk);
     b->head.sums_key = bytes_from(b->sums_key, sizeof b->sums_key);
+    /* Settings from before the moment could miss a change that no change file has either. */
+    b->code = backup_settings_read(b->cli, &b->settings, b->namespaces, b->head.namespace_count);
     b->head.users = buf_bytes(&b->settings.users);
     b->head.scripts = buf_bytes(&b->settings.scripts);
     b->head.policy = buf_bytes(&b->settings.policy);
-    b->code =
-        backup_settings_read_apps(b->cli, &b->settings, b->namespaces, b->head.namespace_count);
     /* An incremental backup reads all rows twice: first to find the changes, then to write them. */
     bool has_all_rows = b->code == CLI_OK && (b->previous.id == 0 || find_changes(b)) &&
                         begin_file(b) && read_rows(b);
@@ -615,7 +632,7 @@ static void attempt(struct backup *b)
     if (!has_all_rows)
         return;
     if (backup_writer_end(b->writer, b->sums, &e) == ERR_OK &&
-        target_finish(&b->target, &e) == ERR_OK)
+        target_finish(&b->target, why_incomplete(b) != NULL, &e) == ERR_OK)
         b->whole = true;
     else
         give_up(b, e.code, e.msg);
@@ -730,6 +747,8 @@ static void finish_sealed(struct backup *b)
     value_set_u64(b->result, "rows", backup_writer_row_count(b->writer));
     value_set_u64(b->result, "unconfirmed_regions", backup_fetch_confirmed(b->fetch).unconfirmed);
     value_set_bool(b->result, "is_incremental", b->head.since != 0);
+    if (why_incomplete(b) != NULL)
+        value_set_text(b->result, "incomplete", why_incomplete(b));
     struct value *lacks = value_set_list(b->result, "lacks");
     for (size_t i = 0; i < b->begun->n_namespaces; i++) {
         struct backup_namespace ns = backup_namespace_from(b->begun->namespaces[i]);
@@ -754,8 +773,6 @@ static int create(struct cli *cli, struct backup *b)
 {
     if (b->code == CLI_OK)
         b->code = cli_connect(cli);
-    if (b->code == CLI_OK)
-        b->code = backup_settings_read(cli, &b->settings);
     b->interrupted = cli->catch_interrupts(/* and_sigterm */ true);
     b->target.interrupted = b->interrupted;
     if (b->code == CLI_OK)
@@ -773,6 +790,11 @@ static int create(struct cli *cli, struct backup *b)
         finish_sealed(b);
     if (b->code == CLI_OK)
         print_summary(b, elapsed_ms);
+    if (b->code == CLI_OK && b->result == NULL && why_incomplete(b) != NULL)
+        b->code = cli_fail(cli, CLI_NO,
+                           "the backup in %s is incomplete: %s. It can be restored, but keep the "
+                           "older ones until you have mended that",
+                           b->target.name, why_incomplete(b));
     /* Requests in flight point to `b`. Close the connection to end them before `b` is freed. */
     if (cli->db != NULL && flotilla_pending(cli->db) > 0) {
         flotilla_close(cli->db);
@@ -835,8 +857,9 @@ const struct cli_command cli_backup_commands[] = {
       .summary = "write all keys of the cluster, as they are at one moment, into a file",
       .detail =
           "All namespaces are read, with the versions of versioned keys, while the cluster is online: writes pause for a few\n"
-          "milliseconds once. Users with their password hashes and the policy are included, if you may read them.\n"
-          "The file gets its final name when it is complete; an older backup of that name is replaced.\n"
+          "milliseconds once. Users with their password hashes and the policy are included.\n"
+          "The file gets its final name at the end; an older backup of that name is replaced.\n"
+          "Exits with 1 if the backup is known to lack something. It then replaces no other, but gets the name FILE.incomplete.\n"
           "With --since keep the previous backups: a restore needs all of them, from the last full one.\n",
       .examples = "flotilla backup create monday.backup\n"
                   "flotilla backup create tuesday.backup --since monday.backup\n"

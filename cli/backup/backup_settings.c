@@ -60,41 +60,38 @@ static bool is_unknown(const struct flotilla_error *error)
            bytes_starts_with(BYTES(error->message), BYTES("UNIMPLEMENTED"));
 }
 
-/* Runs an admin command, and appends its result to `ret`. The result is optional for a backup. So if the user lacks the
- * permission, the node does not know the command, or the result is too large, this function only prints a warning and
- * returns CLI_OK. `what` names the result in the warning. */
-static int append_admin_result(struct cli *cli, const char *verb, const char *what, struct buf *ret)
+/* Runs an admin command, and appends its result to `ret`. `older`, unless NULL, is the command for a node that does not
+ * know the first. The rows are worth saving without the result. So if the user lacks the permission, the node does not
+ * know the command, or the result is too large, this function only prints a warning and returns CLI_OK. `what` names
+ * the result in the warning. */
+static int append_admin_result(struct cli *cli, struct backup_settings *s, const char *verb,
+                               const char *older, const char *what, struct buf *ret)
 {
     struct flotilla_error error;
-    char *text;
-    if (run_with_retries(cli, verb, "{}", &text, &error) != FLOTILLA_OK) {
-        if (error.code != FLOTILLA_PERMISSION_DENIED && error.code != FLOTILLA_INVALID_ARGUMENT)
-            return cli_error(cli, &error);
-        if (strcmp(verb, "policy.revision") == 0 && is_unknown(&error))
-            return CLI_OK; /* earlier versions have no revisions */
-        cli_fail(cli, /* warning only */ 0, "the backup has no %s: %s", what, error.message);
-        return CLI_OK;
-    }
-    if (strlen(text) > VALUE_TEXT_MAX)
-        cli_fail(cli, /* warning only */ 0, "the backup has no %s: they exceed the limit of %d MiB",
-                 what, VALUE_TEXT_MAX >> 20);
+    char *text = NULL;
+    int rc = run_with_retries(cli, verb, "{}", &text, &error);
+    if (rc != FLOTILLA_OK && older != NULL && is_unknown(&error))
+        rc = run_with_retries(cli, older, "{}", &text, &error);
+    if (rc != FLOTILLA_OK && rc != FLOTILLA_PERMISSION_DENIED && rc != FLOTILLA_INVALID_ARGUMENT)
+        return cli_error(cli, &error);
+    if (rc != FLOTILLA_OK && older != NULL && is_unknown(&error))
+        return CLI_OK; /* earlier versions have no revisions */
+    if (rc != FLOTILLA_OK)
+        cli_warn(cli, "the backup has no %s: %s", what, error.message);
+    else if (strlen(text) > VALUE_TEXT_MAX)
+        cli_warn(cli, "the backup has no %s: they exceed the limit of %d MiB", what,
+                 VALUE_TEXT_MAX >> 20);
     else
         must_append(ret, BYTES(text));
-    flotilla_free(text);
+    if (rc == FLOTILLA_OK)
+        flotilla_free(text);
+    if (ret->len == 0)
+        s->problem = ret == &s->users ? "it lacks the users" : "it lacks the policy";
     return CLI_OK;
 }
 
-int backup_settings_read(struct cli *cli, struct backup_settings *ret)
-{
-    int code = append_admin_result(cli, "user.export", "users", &ret->users);
-    if (code == CLI_OK)
-        code = append_admin_result(cli, "policy.revision", "pushed policy", &ret->policy);
-    return code == CLI_OK ? append_admin_result(cli, "policy.export", "scripts", &ret->scripts)
-                          : code;
-}
-
-int backup_settings_read_apps(struct cli *cli, struct backup_settings *s,
-                              struct backup_namespace *all, size_t count)
+static int read_apps(struct cli *cli, struct backup_settings *s, struct backup_namespace *all,
+                     size_t count)
 {
     value_put_list(&s->apps);
     for (struct backup_namespace *ns = all; ns < all + count; ns++) {
@@ -120,12 +117,26 @@ int backup_settings_read_apps(struct cli *cli, struct backup_settings *s,
     return CLI_OK;
 }
 
+int backup_settings_read(struct cli *cli, struct backup_settings *s, struct backup_namespace *all,
+                         size_t count)
+{
+    backup_settings_free(s);
+    int code = append_admin_result(cli, s, "user.export", NULL, "users", &s->users);
+    if (code == CLI_OK)
+        code = append_admin_result(cli, s, "backup.read_policy", "policy.revision", "pushed policy",
+                                   &s->policy);
+    if (code == CLI_OK)
+        code = append_admin_result(cli, s, "policy.export", NULL, "scripts", &s->scripts);
+    return code == CLI_OK ? read_apps(cli, s, all, count) : code;
+}
+
 void backup_settings_free(struct backup_settings *s)
 {
     value_put_nil(&s->apps);
     buf_free(&s->users);
     buf_free(&s->scripts);
     buf_free(&s->policy);
+    s->problem = NULL;
 }
 
 /* ---- Counting ---- */

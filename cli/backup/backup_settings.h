@@ -8,15 +8,14 @@
 /* JSON texts for backup_head.users, .scripts and .policy. */
 struct backup_settings {
     struct buf users, scripts, policy;
-    struct value apps; /* a list that owns the texts of backup_namespace.app */
+    struct value apps;   /* a list that owns the texts of backup_namespace.app */
+    const char *problem; /* says what is left out; NULL: nothing */
 };
-/* Reads the users of the cluster, and the scripts of the connected node. Leaves out users or scripts, with a
- * warning, if the caller has no permission to read them or they are too large. Returns CLI_OK, or prints an error and
- * returns the exit code. */
-int backup_settings_read(struct cli *cli, struct backup_settings *ret);
-/* Sets `app` in these namespaces. Returns the exit code. */
-int backup_settings_read_apps(struct cli *cli, struct backup_settings *s,
-                              struct backup_namespace *all, size_t count);
+/* Replaces `s` with the users and the policy of the cluster, and the scripts of the connected node. Sets `app` in these
+ * namespaces. Leaves out, with a warning, what the caller has no permission to read, or what is too large. Returns
+ * CLI_OK, or prints an error and returns the exit code. */
+int backup_settings_read(struct cli *cli, struct backup_settings *s, struct backup_namespace *all,
+                         size_t count);
 void backup_settings_free(struct backup_settings *s);
 
 /* Numbers of users and of scripts in a backup. */

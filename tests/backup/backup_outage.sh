@@ -116,7 +116,7 @@ restores 'a b c d e f'
 case_of 'it stops although the repository hangs, and says so'
 start_follower
 hang_upload
-run 130 stop follower TERM
+run 1 stop follower TERM
 run 0 cat "$tmp/follower" && says 'may lack writes'
 run 0 test "$(find "$tmp/vault/shop" -name '0*.manifest' | wc -l)" = 1
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower"

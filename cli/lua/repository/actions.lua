@@ -66,6 +66,7 @@ function actions.list(given)
     local notes = { backup.held_ms and 'held' }
     notes[#notes + 1] = backup.earliest_ms ~= backup.latest_ms and 'time in doubt' or nil
     notes[#notes + 1] = (backup.unconfirmed_regions or 0) > 0 and 'unconfirmed' or nil
+    notes[#notes + 1] = backup.incomplete and 'incomplete' or nil
     rows[i] = cli.record('name time kind rows bytes state cluster founding note until', {
       time = native.print_time(backup.time_ms), kind = backup.parent and 'incremental' or backup.data and 'full' or 'unknown',
       rows = backup.rows or 0, bytes = backup.data and backup.data.bytes or 0, name = backup.name, state = backup.problem or 'ok',

@@ -66,11 +66,13 @@ end
 ---@param repository string
 ---@param backup repository.Backup
 ---@param alert_after_ms number
-function cluster.report_good(repository, backup, alert_after_ms)
+---@param incomplete string?  why it is; the alert then fires
+function cluster.report_good(repository, backup, alert_after_ms, incomplete)
   local record = { time_ms = math.floor(backup.time_ms), alert_after_ms = alert_after_ms, repository = repository, name = backup.name }
   record.checked_ms = math.max(math.floor(backup.time_ms - (backup.clocks[2] - backup.scrub.checked_ms)), 0)
+  record.problem = incomplete
   if cli.ask('backup.record_last_good', record) then return end
-  record.checked_ms = nil -- a node of release 0.5 refuses it
+  record.checked_ms, record.problem = nil, nil -- a node of release 0.5 refuses them
   if cli.attempt(function() cli.call('backup.record_last_good', record) end) ~= cli.OK then
     cli.warn 'the backup is good, but the cluster has not recorded it for its alert'
   end

@@ -533,9 +533,10 @@ return function(given)
   resume(f, its_progress)
   local code = cli.attempt(function() while true do do_round(f, f.every_ms) end end)
   if code == cli.INTERRUPTED then
-    local is_saved = cli.attempt(save_the_rest, f) == cli.OK and f.base and not f.report.unprotected
+    local is_saved = cli.attempt(save_the_rest, f) == cli.OK and f.base and not f.base.incomplete and not f.report.unprotected
     cli.warn(is_saved and 'stopped: the repository has all writes up to %s' or 'stopped, but the repository may lack writes after %s',
       native.print_time(f.report.reach_ms))
+    code = is_saved and code or cli.NO
   end
   error { code = code }
 end

@@ -36,6 +36,7 @@ local FORMAT = 1
 ---@field forgotten string?        the stamp of an earlier backup or change file that the cluster had no record of, as after a rollback
 ---@field receipt string?          the id of the repository's record, in which the cluster has noted this backup; or receipts.NONE
 ---@field lacks integer[]?         the ids of the namespaces that were being restored, and so are left out; 0: too many to list
+---@field incomplete integer?      1: it is known to lack something, so it takes the place of no older backup
 
 ---@param list any[]
 ---@param convert function
@@ -69,11 +70,12 @@ local SCRUB = {
   function(w) return w[3] and { checked_ms = tonumber(w[1]), round_ms = tonumber(w[2]), done = tonumber(w[3]) } end,
 }
 local ORDER = 'name parent ms stamp id cluster rows data sums live_rows marks clocks part_bytes parts scrub holds unconfirmed_regions'
-  .. ' undone forgotten receipt lacks'
+  .. ' undone forgotten receipt lacks incomplete'
 local KINDS = {
   ms = NUMBER, rows = NUMBER, data = STREAM, sums = STREAM, live_rows = NUMBER, marks = TEXTS, clocks = NUMBERS, part_bytes = NUMBER,
   parts = DIGESTS, scrub = SCRUB, flotilla_repository = NUMBER, name = TEXT, parent = TEXT, stamp = TEXT, id = TEXT, cluster = TEXT,
   holds = NUMBERS, unconfirmed_regions = NUMBER, undone = TEXTS, forgotten = TEXT, receipt = TEXT, lacks = NUMBERS,
+  incomplete = NUMBER,
 }
 
 --- The line has a newline on both sides, so that a damaged file does not spoil the one that is read after it.

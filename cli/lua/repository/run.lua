@@ -266,11 +266,13 @@ end
 ---@param r repository.Run
 ---@param held repository.Lock
 ---@return repository.Backup
+---@return string? incomplete  what it is known to lack
 local function make(r, held)
   local repo, began_ms = r.repo, now_ms()
   local recent = archive.exists(repo) and cli.quietly(archive.list, repo, stamps.of_ms(began_ms + (r.cluster.offset_ms or 0))) or {}
   local made, checksums = upload(r, held), repo.keys.checksums
-  local file = last_changes(r)
+  local file, incomplete = last_changes(r), made.incomplete
+  made.incomplete = incomplete and 1
   -- Where changes may follow, the cluster must answer: a backup of which it has no trace would make its next start look like a rollback.
   local status = cli.quietly(progress.read) or is_followed(repo, held) and progress.read() or {}
   made.forgotten = forgotten_stamp(r, file, status)
@@ -294,7 +296,7 @@ local function make(r, held)
   repo.place:put(made.name .. '.manifest', manifest.encode(made, repo.keys.seed))
   held.unfinished = nil
   repo:update(held.list())
-  return catalog.last(repo.backups, function(backup) return backup.name == made.name end) or { problem = 'it is gone' }
+  return catalog.last(repo.backups, function(backup) return backup.name == made.name end) or { problem = 'it is gone' }, incomplete
 end
 
 ---@param r repository.Run
@@ -307,13 +309,14 @@ local function back_up(r, held)
   local doubt = prune.doubt_clocks(held, r.cluster.offset_ms)
   r.cannot_expire = doubt or cannot_delete and next(r.wanted.keep) and prune.describe_refusal(cannot_delete) or nil
   choose_base(r, false)
-  local backup = make(r, held)
+  local backup, incomplete = make(r, held)
   if backup.problem then
     r.cluster:report_problem(repo)
     cli.fail(native.FAILED, 'the new backup cannot be restored: %s. No backup was deleted; run it again', backup.problem)
   end
   cli.warn('%s is verified: %s in %s', backup.name, cli.size(backup.data.bytes), repo.place.name)
-  cluster.report_good(repo.place.name, backup, r.wanted.alert_after_ms)
+  cluster.report_good(repo.place.name, backup, r.wanted.alert_after_ms, incomplete)
+  if incomplete then cli.fail(cli.NO, 'the new backup is incomplete: %s. It stays, and no backup was deleted', incomplete) end
   if not cannot_delete then prune.tidy(repo) end
   if doubt then return cli.warn('%s', doubt) end
   local problem = r.cannot_expire or prune.expire(repo, held, r.wanted.keep)

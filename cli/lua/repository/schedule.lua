@@ -44,12 +44,17 @@ local function units_of(print_time)
   }
 end
 
+--- Returns true if a backup can take the place of older ones.
+---@param backup repository.Backup
+---@return boolean
+local function is_whole(backup) return not backup.problem and not backup.incomplete end
+
 --- Keeps the backups that may be younger than `since_ms`, and those back to a good one that certainly is not.
 ---@param kept table<repository.Backup, boolean>
 ---@param backups repository.Backup[]
 ---@param since_ms number
 local function keep_since(kept, backups, since_ms)
-  local _, start = catalog.last(backups, function(backup) return not backup.problem and backup.latest_ms <= since_ms end)
+  local _, start = catalog.last(backups, function(backup) return is_whole(backup) and backup.latest_ms <= since_ms end)
   for i, backup in ipairs(backups) do kept[backup] = kept[backup] or i >= start or backup.latest_ms > since_ms end
 end
 
@@ -70,7 +75,7 @@ local function keep_periods(kept, backups, left, period_of)
       and catalog.last(good_in[period] or {}, function(good) return not catalog.are_strangers(good, backup) end)
     if not is_replaced and (left > 0 or period >= oldest) then
       kept[backup] = true
-      if is_certain and not backup.problem then
+      if is_certain and is_whole(backup) then
         if not good_in[period] then
           good_in[period], left, oldest, reach_ms = {}, left - 1, math.min(oldest, period), math.min(reach_ms, backup.earliest_ms)
         end
@@ -106,7 +111,7 @@ end
 local function believed_of(backups)
   local believed = {}
   for i = 1, (clocks.find_leap(backups) or #backups + 1) - 1 do believed[i] = backups[i] end
-  local _, count = catalog.last(believed, function(backup) return not backup.problem and backup.latest_ms < math.huge end)
+  local _, count = catalog.last(believed, function(backup) return is_whole(backup) and backup.latest_ms < math.huge end)
   for i = count + 1, #believed do believed[i] = nil end
   return believed
 end
@@ -123,7 +128,7 @@ function schedule.horizon(backups, keep)
   local believed = believed_of(backups)
   if not (believed[1] and keep.ms) then return 0 end
   local since_ms = believed[#believed].earliest_ms - keep.ms
-  local _, index = catalog.last(believed, function(backup) return not backup.problem and backup.latest_ms <= since_ms end)
+  local _, index = catalog.last(believed, function(backup) return is_whole(backup) and backup.latest_ms <= since_ms end)
   return index == 0 and not backups[1].problem and 1 or index
 end
 
