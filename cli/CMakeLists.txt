@@ -9,6 +9,7 @@ add_layer(cli USES base import eventual txn assert backup recover env uv fields 
           date.c data/at.c data/expiry.c data/resume.c
           repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c
           backup/backup_fetch.c backup/backup_moment.c backup/restore_write.c repository/changes.c
+          repository/standby_changes.c
   TESTS abbreviations_test.c backup/backup_create_test.c backup/restore_rows_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 target_include_directories(cli_backup_restore_rows_test PRIVATE ${PROJECT_SOURCE_DIR}/client/testing)

@@ -25,6 +25,7 @@
 #include "new_file.h"
 #include "repository.h"
 #include "sealed.h"
+#include "standby_changes.h"
 #include "watchdog.h"
 
 enum { ARGUMENTS_MAX = 12, SMALL_FILE_BYTES = 4096 };
@@ -390,6 +391,18 @@ static err_t find_changes(struct call *c)
     return changes_find(c->bytes[0], &c->in[1], c->ret, &c->e);
 }
 
+static err_t group_changes(struct call *c)
+{
+    standby_changes_group(c->bytes[0], &c->in[1], c->ret);
+    return ERR_OK;
+}
+
+static err_t last_client_write(struct call *c)
+{
+    value_put_u64(c->ret, standby_changes_last_client_write(c->bytes[0], &c->in[1]));
+    return ERR_OK;
+}
+
 static err_t write_standby(struct call *c)
 {
     c->code = restore_write_standby(c->cli, &c->in[0], c->ret);
@@ -424,9 +437,9 @@ int repository_mechanism(struct cli *cli, const struct value *in, struct value *
         ROW(digest_stream),    ROW(check_rows),     ROW(create),
         ROW(read_head),        ROW(request),        ROW(seal),
         ROW(unseal),           ROW(divide_changes), ROW(largest_change),
-        ROW(find_changes),     ROW(write_standby),  ROW(to_json),
-        ROW(open_backup),      ROW(write_backup),   ROW(close_backup),
-        ROW(parse_mode),
+        ROW(find_changes),     ROW(group_changes),  ROW(last_client_write),
+        ROW(write_standby),    ROW(to_json),        ROW(open_backup),
+        ROW(write_backup),     ROW(close_backup),   ROW(parse_mode),
     };
     const struct value *arguments = value_get(in, "arguments");
     value_put_map(ret);
