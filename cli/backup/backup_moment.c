@@ -33,6 +33,8 @@ void backup_head_to_value(const struct backup_head *head, struct value *ret)
         value_put_bytes(value_set(v, "mode"), ns->mode);
         value_put_bytes(value_set(v, "function"), ns->function);
         value_put_bytes(value_set(v, "app"), ns->app);
+        if (ns->origin.len > 0)
+            value_put_bytes(value_set(v, "origin"), ns->origin);
         value_set_number(v, "replicas", ns->replicas);
         value_set_number(v, "cluster_version", ns->cluster_version);
     }
@@ -56,6 +58,7 @@ struct backup_head backup_head_from_value(const struct value *v,
             .mode = text_of(ns, "mode"),
             .function = text_of(ns, "function"),
             .app = text_of(ns, "app"),
+            .origin = text_of(ns, "origin"),
             .replicas = (uint32_t)value_get_u64(ns, "replicas", 0),
             .cluster_version = (uint32_t)value_get_u64(ns, "cluster_version", 0),
         };

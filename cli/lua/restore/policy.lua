@@ -3,7 +3,7 @@
 local cli = require 'cli'
 local revisions = require 'lib.revisions'
 
-local policy = {}
+local policy = { MESSAGE = 'restored from a backup' } -- of its revision
 
 local PUSH_BYTES_MAX = 512 * 1024 -- PD_REVISION_BYTES_MAX
 
@@ -28,11 +28,15 @@ function policy.scripts_of(head)
   return files
 end
 
+--- Returns the revision that was in force. A backup by release 0.2 has it in the first script.
+---@param head repository.Head
+---@return table
+function policy.revision_of(head) return head.policy ~= '' and parse(head.policy) or (parse(head.scripts)[1] or {}).revision or {} end
+
 ---@param head repository.Head
 ---@return restore.Policy
 function policy.of_backup(head)
-  local revision = head.policy ~= '' and parse(head.policy) or (parse(head.scripts)[1] or {}).revision or {}
-  local scripts = policy.scripts_of(head)
+  local revision, scripts = policy.revision_of(head), policy.scripts_of(head)
   return { files = revision.files or scripts[1] and scripts, params = revision.params or {}, is_pushed = revision.files ~= nil }
 end
 
@@ -96,7 +100,7 @@ end
 ---@param may_loosen boolean?  it may allow data where a hard rule forbids it now
 ---@return integer
 function policy.push(it, base, may_loosen)
-  local arguments = { files = it.is_pushed and it.files or nil, params = it.params, base = base, message = 'restored from a backup' }
+  local arguments = { files = it.is_pushed and it.files or nil, params = it.params, base = base, message = policy.MESSAGE }
   arguments.restored, arguments.loosen_rules, arguments.check_only = true, may_loosen or nil, true
   if not cli.ask('policy.push', arguments) then arguments.restored, arguments.loosen_rules = nil, nil end -- as on a node of release 0.7
   arguments.check_only = nil

@@ -76,12 +76,16 @@ end
 ---@field replace boolean?
 ---@field only_revoked boolean?
 ---@field spare_sender boolean?
+---@field standby_owner string?
 
 ---@param import restore.Import
 ---@param list table  in place of its users
 ---@return table
 local function arguments_of(import, list)
-  return { users = native.to_json(list), replace = import.replace, only_revoked = import.only_revoked, spare_sender = import.spare_sender }
+  local arguments = {}
+  for name, value in pairs(import) do arguments[name] = value end
+  arguments.users = native.to_json(list)
+  return arguments
 end
 
 --- Returns why the cluster would refuse an import, for example because it would lock out the caller; nil if it would not.
