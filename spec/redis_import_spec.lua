@@ -36,7 +36,7 @@ describe('`flotilla redis import`', function()
       INFO = '\ndb0:keys=1', SCAN = { '0', { 's' } }, TYPE = 'stream', XRANGE = { { '1-0', { 'f', 'v' } } }, PEXPIRETIME = '5',
       XINFO = { error = 'ERR no such key' }, EXISTS = '0',
     }
-    assert.matches('XADD s 1-0 f v,DEL s,SELECT', table.concat(import(replies), ','), 1, true)
+    assert.matches('XADD s 1%-0 f v,DEL s$', table.concat(import(replies), ','))
     replies.XINFO, replies.EXISTS = { error = 'NOPERM' }, '1'
     assert.error_matches(function() import(replies) end, 'refuses XINFO for "s": NOPERM')
   end)
@@ -47,7 +47,7 @@ describe('`flotilla redis import`', function()
         INFO = '\ndb0:keys=1,expires=0,avg_ttl=0,' .. count, SCAN = { '0', { 'h' } }, TYPE = 'hash', PEXPIRETIME = '-1',
         HSCAN = { '0', { 'a', '1', 'b', '2', 'c', '3' } }, HPEXPIRETIME = { '-1', '1900000000000', '-2' },
       }
-      assert.matches('HSET h a 1 b 2 c 3,HPEXPIREAT h 1900000000000 FIELDS 1 b,HDEL h c,SELECT', table.concat(written, ','), 1, true)
+      assert.matches('HSET h a 1 b 2 c 3,HPEXPIREAT h 1900000000000 FIELDS 1 b,HDEL h c$', table.concat(written, ','))
     end
   end)
 
@@ -58,7 +58,7 @@ describe('`flotilla redis import`', function()
         INFO = '\ndb0:keys=2,subexpiry=2', SCAN = { '0', { 'g', 'h' } }, TYPE = 'hash', PEXPIRETIME = '-1',
         HSCAN = { '0', { 'a', '1' } }, HPEXPIRETIME = case[1],
       }, case[2])
-      assert.same({ 0, 1 }, { code, #warnings })
+      assert.same({ 1, 'the copy is incomplete: it lacks the expiry of fields' }, { code, unpack(warnings, 2) })
       assert.matches('such as "g".*never expire.*ERR not yet', warnings[1])
       assert.matches('HSET h a 1', table.concat(written, '\n'))
       assert.not_matches('HSET h.*DEL', table.concat(written, '\n'))
@@ -94,7 +94,7 @@ describe('`flotilla redis import`', function()
   it('says what the target refuses, what the source hides, and what --match leaves out', function()
     local refusal = { error = 'NOPERM' }
     local function says(has_tried, about_libraries, about_events, written, warnings, code)
-      assert.equal(0, code)
+      assert.equal(has_tried and 1 or 0, code)
       assert.matches(about_libraries, table.concat(warnings))
       assert.matches(about_events, table.concat(warnings))
       assert(has_tried or not table.concat(written):find 'FUNCTION' and not table.concat(written):find 'CONFIG')

@@ -54,11 +54,11 @@ commands.add {
   name = 'redis import', arguments = 'HOST:PORT', summary = 'copy the keys of a running Redis, with their expiry',
   detail = [[
 Copies each database into the database with the same number, through the Redis port of the node.
-A key that exists is replaced. The copy is no snapshot: stop the programs that write first,
-or use --follow. It warns if the source has changed, and of surplus keys, which only Flotilla has.
+If Flotilla has keys there already, it needs --mirror or --merge. The copy is no snapshot: stop the
+programs that write first, or use --follow.
 With --db the source may be Flotilla, for example to take keys from a restored namespace.
 Without --match it also copies the libraries of functions, and notify-keyspace-events.
-Exits with 1 if it has skipped a key, and names the reason.
+Exits with 1, and names the reason, if the copy is incomplete or the source has changed meanwhile.
 
 --follow copies while Redis serves, and then keeps copying what changes. When it has caught up,
 stop the writers and type "finish". It exits with 0 only if Redis was quiet during that last step.
@@ -68,7 +68,8 @@ stop the writers and type "finish". It exits with 0 only if Redis was quiet duri
     { name = 'to-db', argument = 'N', doc = 'with --db: its number in Flotilla' },
     { name = 'match', argument = 'PATTERN', doc = 'copy only the keys that match, as in SCAN' },
     { name = 'verify', doc = 'only compare, and exit with 1 if the sides differ; with --mirror or --follow: afterwards' },
-    { name = 'mirror', doc = 'also delete the surplus keys, after a confirmation' },
+    { name = 'mirror', doc = 'replace keys, and delete the surplus, which only Flotilla has, after a confirmation' },
+    { name = 'merge', doc = 'replace keys, and keep those that only Flotilla has' },
     { name = 'follow', doc = 'like --mirror, and keep copying changes until you finish' },
     { name = 'finish-file', argument = 'FILE', doc = 'with --follow, for scripts: finish when this file appears' },
     { name = 'yes', letter = 'y', doc = 'delete the surplus keys without asking' },

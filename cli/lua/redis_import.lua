@@ -25,6 +25,9 @@ local function check_options(given, address, login)
   if login.user and not login.certs then cli.usage 'a password is only sent over TLS: name a directory with ca.crt with --certs' end
   if login.user and not given.to then cli.usage "--user needs --to HOST:PORT, a node's redis.address" end
   if given.yes and not (given.mirror or given.follow) then cli.usage '--yes needs --mirror or --follow: nothing else deletes keys' end
+  if given.merge and (given.mirror or given.follow or given.verify) then
+    cli.usage '--merge keeps the keys that only Flotilla has, so it does not go with --mirror, --follow or --verify'
+  end
   if given.finish_file and not given.follow then cli.usage '--finish-file needs --follow' end
   local pattern = given.match or ''
   if pattern:find '%[[^%]]*[\128-\255]%-[^%]]' or pattern:find '%[[^%]]*%-[\128-\255]' then
@@ -33,29 +36,25 @@ local function check_options(given, address, login)
   if given.follow then require('redis_follow').check_options(given) end
 end
 
---- Copies all chosen keys once, and deletes the surplus or warns of it.
+--- Copies all chosen keys once. With --mirror it deletes the surplus.
 ---@param run kv.RedisRun
 local function copy_once(run)
   local list = {}
-  local find = run.given.mirror and surplus.find or surplus.sample
-  for _, database in ipairs(run.databases) do list[#list + 1] = find(run, database) end
-  if run.given.mirror then surplus.confirm(run, list) end
+  if run.given.mirror then
+    for _, database in ipairs(run.databases) do list[#list + 1] = surplus.find(run, database) end
+    surplus.confirm(run, list)
+  elseif not run.given.merge then
+    surplus.require_empty(run)
+  end
   for _, database in ipairs(run.databases) do
     run:select(database)
     for keys in run:pages(run.source) do copy.keys(run, keys) end
   end
-  for _, found in ipairs(list) do
-    if run.given.mirror then
-      surplus.delete(run, found.database, found.keys)
-    elseif found.count > 0 then
-      run:warn_once('surplus ' .. found.database.to, '%s, which the source lacks. An earlier import may have left finished jobs ' ..
-        'or ended sessions: %s', surplus.describe(found), surplus.advice(found))
-    end
-  end
-  surplus.warn_of_unchosen(run)
+  for _, found in ipairs(list) do surplus.delete(run, found.database, found.keys) end
+  if run.given.mirror then surplus.warn_of_unchosen(run) end
   libraries.copy(run)
   if run:has_changed(run.state, run:look()) then -- also during the search, and while the user was asked
-    run:warn_once('changed', '%s has changed during the import%s, so the copy may have lost or doubled data: stop the programs that ' ..
+    run:doubt('changed', '%s has changed during the import%s, so the copy may have lost or doubled data: stop the programs that ' ..
       'write, and import again with --mirror, or use --follow', run.source.address, run:is_whole() and '' or ', in these keys or in others')
   end
 end
@@ -64,8 +63,9 @@ end
 ---@param run kv.RedisRun
 ---@param code integer
 local function fail_early(run, code)
-  local advice = 'Further keys may be incomplete, or lack their expiry: the same command replaces them'
-  if run.is_from_flotilla then advice = ('Run the same command again, or delete the keys that end with %s'):format(copy.STAGED) end
+  local again = 'the same command' .. ((run.given.mirror or run.given.merge) and '' or ' with --mirror')
+  local advice = ('Further keys may be incomplete, or lack their expiry: %s replaces them'):format(again)
+  if run.is_from_flotilla then advice = ('Run %s, or delete the keys that end with %s'):format(again, copy.STAGED) end
   if run.writes == 0 then advice = 'No key was replaced' end
   if run.given.follow then advice = 'The move is not finished: do not use the copy. The same command goes on from it' end
   if code == cli.NO and run.keys == 0 then advice = 'Nothing was changed' end
@@ -106,12 +106,13 @@ function import.run(given, address)
   local connect = { source = servers.source(address, given), target = connect_target }
   local source, info = connect.source()
   local run = runs.new(source, info, target, given)
-  if run.state.is_cluster then cli.warn('%s is a node of a Redis Cluster: import each master', address) end
-  if run.state.problem then cli.warn('%s %s, so it may lack recent writes', address, run.state.problem) end
+  if run.state.is_cluster then cli.warn('%s is a node of a Redis Cluster: import each master, with --mirror or --follow', address) end
+  if run.state.problem then run:doubt('problem', '%s %s, so it may lack recent writes', address, run.state.problem) end
 
-  local result = (given.mirror or given.follow or not given.verify) and write(run, connect) or {}
-  local is_good = (result.skipped or 0) == 0 and result.quiet ~= false
-  if given.follow and (run.lacks_library or run.lacks_expiry) then -- its success is the signal to switch
+  local copies = given.mirror or given.follow or not given.verify
+  local result = copies and write(run, connect) or {}
+  local is_good = (result.skipped or 0) == 0 and result.quiet ~= false and not (copies and run.is_in_doubt and not given.follow)
+  if run.lacks_library or run.lacks_expiry then
     cli.warn('the copy is incomplete: it lacks %s', run.lacks_library and 'a library of functions' or 'the expiry of fields')
     is_good = false
   end

@@ -117,7 +117,7 @@ function libraries.copy_events(run)
     run:warn_once(EVENTS, '--match copies only keys: for notifications, run CONFIG SET %s %s', EVENTS, quoted(classes))
   elseif classes ~= '' then
     refusal = client.error_of(run.target:ask { 'CONFIG', 'SET', EVENTS, read_events(run.target) .. classes })
-    if refusal then run:warn_once(EVENTS, '%s %s is not copied: %s', EVENTS, quoted(classes), refusal) end
+    if refusal then run:doubt(EVENTS, '%s %s is not copied: %s', EVENTS, quoted(classes), refusal) end
   end
 end
 

@@ -35,6 +35,7 @@ local SKEW_MS_MAX = 5000
 ---@field bytes integer
 ---@field deleted integer
 ---@field libraries integer
+---@field is_in_doubt? boolean the copy may be wrong, as a warning has said
 ---@field lacks_library? boolean a server has refused one
 ---@field lacks_expiry? boolean of fields, which a server has refused
 local run = {}
@@ -80,7 +81,7 @@ function run:compare_clocks()
   local text = ('the clock of %s is %d s %s that of %s, so keys expire that much too %s there: synchronize the clocks'):format(
     self.target.address, skew_ms / 1000, is_ahead and 'ahead of' or 'behind', self.source.address, is_ahead and 'early' or 'late')
   if self.given.follow then cli.fail(FAILED, '%s', text) end
-  self:warn_once('clocks', '%s', text)
+  self:doubt('clocks', '%s', text)
 end
 
 --- Adds a database of the source to those that are imported.
@@ -198,6 +199,13 @@ function run:warn_once(subject, ...)
   self.warnings[subject] = 1
   cli.progress()
   cli.warn(...)
+end
+
+--- Like warn_once(), for what keeps a single copy from counting as a success. --follow has its own checks.
+---@param subject string
+function run:doubt(subject, ...)
+  self.is_in_doubt = true
+  self:warn_once(subject, ...)
 end
 
 --- Prints a warning about a key, unless there have been many.

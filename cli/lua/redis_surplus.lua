@@ -108,12 +108,30 @@ function surplus.warn_of_unchosen(run)
     local found = not is_chosen[number] and surplus.sample(run, { from = number, to = number, skipped = names.new() })
     if found and found.count > 0 then
       count = count + found.count
-      run:warn_once('database ' .. number, '%s. The source has no keys in that database, so it is left alone unless you name it: ' ..
+      run:doubt('database ' .. number, '%s. The source has no keys in that database, so it is left alone unless you name it: ' ..
         '--db %s --mirror', surplus.describe(found), number)
     end
   end
   run.target:ask { 'SELECT', run.databases[1] and run.databases[1].to or '0' }
   return count
+end
+
+--- Fails if the target has keys that the import would overwrite, or leave behind.
+---@param run kv.RedisRun
+function surplus.require_empty(run)
+  for _, database in ipairs(run.databases) do
+    run:select(database)
+    for keys in run:pages(run.target) do
+      if keys[1] then
+        cli.progress()
+        cli.fail(FAILED, 'database %s of Flotilla already has keys, such as %s: --mirror makes it equal to the source, and --merge ' ..
+          "overwrites the source's keys and keeps the others", database.to, client.quoted(keys[1]))
+      end
+    end
+  end
+  if surplus.warn_of_unchosen(run) > 0 then
+    cli.fail(FAILED, 'these keys may be left from an earlier import: delete them, choose a database with --db, or give --merge')
+  end
 end
 
 --- Fails if the source may lack keys that should exist. If that will pass, it is the source's refusal.
@@ -138,7 +156,7 @@ function surplus.confirm(run, list)
     count = count + found.count
     if found.count > 0 then lines[#lines + 1] = surplus.describe(found) .. '\n' end
     if found.refusal then
-      run:warn_once('unknown', 'some keys of Flotilla are kept because the source does not tell whether it has them: %s', found.refusal)
+      run:doubt('unknown', 'some keys of Flotilla are kept because the source does not tell whether it has them: %s', found.refusal)
     end
   end
   if not lines[1] then return end

@@ -21,7 +21,7 @@ node_new "$tmp/node" "redis = { address = '$to', databases = { 'zero', 'one' } }
 node_start || die 'the node did not start'
 old() { redis-cli -p "${from#*:}" "$@"; }
 new() { redis-cli -p "${to#*:}" "$@"; }
-import() { "$f" redis import -o json "$@"; }
+import() { "$f" redis import -o json --merge "$@"; }
 until_says PONG old ping
 run 0 python3 tests/redis/import_data.py fill "${from#*:}"
 until_does "$f" namespace create zero --mode redis
@@ -38,6 +38,10 @@ case_of 'all types, over keys that exist'
 run 0 new rpush 'list:200*8' old
 run 0 new hset small:7 old 1
 run 0 new set small:8 old ex 1000
+run 3 "$f" redis import "$from"
+errs 'database 0 of Flotilla already has keys'
+run 0 new get small:8
+is old
 run 0 import "$from"
 says '"keys": 2539'
 run 0 python3 tests/redis/import_data.py compare "${from#*:}" "${to#*:}"
@@ -129,7 +133,7 @@ errs 'has not answered in time'
 kill -CONT $redis
 run 0 old ping
 run 0 new flushdb
-env --default-signal=INT "$f" redis import "$from" 2>"$tmp/interrupted" &
+env --default-signal=INT "$f" redis import --merge "$from" 2>"$tmp/interrupted" &
 importer=$!
 while kill -STOP $importer && [ "$(new dbsize)" = 0 ]; do kill -CONT $importer && sleep 0.02; done
 kill -INT $importer
@@ -146,7 +150,7 @@ errs 'has failed: '
 run 4 import "localhost:${from_tls#*:}" --db 1 --from-certs "$tmp/anna"
 errs 'hostname mismatch'
 run 0 old config set tls-auth-clients no
-run 0 env SSL_CERT_FILE="$tmp/ca/ca.crt" "$f" redis import "$from_tls" --db 1 --from-tls
+run 0 env SSL_CERT_FILE="$tmp/ca/ca.crt" "$f" redis import --merge "$from_tls" --db 1 --from-tls
 run 0 old acl setuser reader on '>read me' '~*' +@read +@connection +info
 run 0 old config set requirepass secret
 run 3 import "$from" --db 1

@@ -21,7 +21,7 @@ start_redis "$from"
 old() { redis-cli -p "$from" "$@"; }
 new() { redis-cli -p "$to" "$@"; }
 import() { "$f" redis import -o json "127.0.0.1:$from" "$@"; }
-said() { import "$@" 2>&1; }
+said() { import --merge 2>&1; echo "exit code $?"; }
 answer() { import "${@:2}" <<<"$1"; }
 # on SERVER 'COMMAND; COMMAND...'
 on() { if tr ';' '\n' <<<"$2" | "$1" 2>&1 | grep -E '^(ERR|WRONG|NO|Could)'; then failed "$2"; fi; }
@@ -35,9 +35,11 @@ on old 'rpush queue:payouts a b c; set session:ada 1; set user:ada 1'
 run 0 import
 is_silent
 on old 'lpop queue:payouts 3; del session:ada'
-run 0 import
-errs 'has 2 surplus keys, such as "queue:payouts"'
+run 3 import
+errs 'already has keys, such as "queue:payouts": --mirror'
+run 0 import --merge
 run 1 import --verify
+errs 'has 2 surplus keys, such as "queue:payouts"'
 says '"surplus": 2'
 run 1 import --mirror
 errs 'Delete them for good?'
@@ -52,6 +54,7 @@ is_silent
 run 0 new keys '*'
 is user:ada
 run 2 import --yes
+run 2 import --merge --mirror
 run 2 import --follow
 errs 'needs --finish-file'
 run 2 import --mirror --match 'user:[a-é]*'
@@ -66,7 +69,7 @@ others+=($!)
 until_says 'Delete it for good?' cat "$tmp/asked"
 on old 'del job'
 echo y >"$tmp/answer"
-run 0 wait "${others[-1]}"
+run 1 wait "${others[-1]}"
 unset 'others[-1]'
 run 0 grep 'has changed during the import' "$tmp/asked"
 
@@ -87,6 +90,7 @@ others+=($!)
 redis-cli -p "$from" blpop jobs 0 >/dev/null &
 others+=($!)
 until_says 'has changed during the import' said
+says 'exit code 1'
 until_says 'blocked clients (1)' said
 { kill "${others[@]:1}" && wait "${others[@]:1}"; } 2>/dev/null
 others=("${others[0]}")
@@ -106,7 +110,7 @@ while IFS='|' read -r change finding; do
     on new "$change"
     run 1 import --verify
     errs "$finding"
-    run 0 import
+    run 0 import --merge
 done <<'END'
 del text|"text" in database 0 is missing
 set text abd|its value differs
@@ -137,7 +141,7 @@ END
 
 case_of 'what XNACK leaves behind: no consumer, and the highest count of deliveries'
 run 0 old xclaim stream g ada 0 1-1 retrycount 9223372036854775807
-run 0 import
+run 0 import --merge
 run 0 new xgroup createconsumer stream g ''
 run 0 import --verify
 
@@ -184,7 +188,9 @@ touch "$tmp/blind"
 run 1 wait "${others[-1]}"
 unset 'others[-1]'
 run 0 grep 'it lacks a library' "$tmp/blind.log"
-run 0 import
+run 1 "${blind[@]}" --merge
+errs 'it lacks a library'
+run 0 import --merge
 
 case_of 'a library that the source has deleted'
 run 0 old function flush
@@ -201,16 +207,18 @@ errs 'is a replica without a link to its master, so the keys that it lacks are n
 on old 'replicaof no one; flushall'
 run 3 import --mirror --yes --db 0
 errs 'has no keys at all'
-run 0 import --mirror --yes
+run 3 import
+errs 'may be left from an earlier import'
+run 1 import --mirror --yes
 errs 'left alone unless you name it'
 run 3 "$f" redis import "127.0.0.1:$to" --db 0 --mirror --yes
 errs 'onto itself'
 on old 'set text abc; acl setuser narrow on >secret ~t* +@all'
-run 0 env REDISCLI_AUTH=secret "$f" redis import "127.0.0.1:$from" --from-user narrow --mirror --yes
+run 1 env REDISCLI_AUTH=secret "$f" redis import "127.0.0.1:$from" --from-user narrow --mirror --yes
 errs 'are kept because the source does not tell'
 run 0 new dbsize
 is 8
-run 0 import --mirror --yes
+run 1 import --mirror --yes
 says '"deleted": 7'
 errs 'database 1 of Flotilla has 1 surplus key, "foreign"'
 run 1 import --verify
@@ -223,7 +231,7 @@ run 0 redis-cli -p "$shard" cluster addslotsrange 0 8000
 run 0 redis-cli -p "$shard" config set cluster-require-full-coverage no
 until_says OK redis-cli -p "$shard" set '{b}kept' 1 # slot 3300
 on new 'flushdb; set {b}gone 1; set {a}theirs 1' # slot 15495
-run 0 "$f" redis import "127.0.0.1:$shard" --mirror --yes
+run 1 "$f" redis import "127.0.0.1:$shard" --mirror --yes # no node tells whether it has {a}theirs
 run 0 new keys '*'
 is $'{a}theirs\n{b}kept'
 
@@ -234,7 +242,7 @@ run 1 import --mirror --yes
 says '"keys": 1'
 says '"skipped": 25'
 on new 'select 1; set small 1; setbit active 150000000 1'
-run 0 "$f" redis import "127.0.0.1:$to" --db 1 --to-db 0 --match '*'
+run 0 "$f" redis import "127.0.0.1:$to" --db 1 --to-db 0 --match '*' --merge
 run 0 new getbit active 150000000
 is 1
 run 0 new get small
@@ -262,7 +270,7 @@ sed -i "s/'unmade'/'zero'/" "$tmp/node/node.lua"
 node_start || die 'the node did not start again'
 on old 'flushall; set first 1; select 2; set third 1'
 until_says OK new flushdb
-run 0 import
+run 0 import --merge
 for options in --mirror '--mirror --db 2' "--follow --finish-file $tmp/never"; do
     read -ra words <<<"$options"
     run 3 timeout 10 "$f" redis import "127.0.0.1:$from" --yes "${words[@]}"
