@@ -6,7 +6,7 @@ add_layer(cli USES base import eventual txn assert backup recover env uv fields 
   FACE cli.h
   SOURCES run.c abbreviations.c primitives.c primitives_data.c primitives_process.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
           admin.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c config.c console.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_rows.c sim.c local_node.c
-          date.c data/at.c data/expiry.c data/resume.c
+          date.c data/at.c data/expiry.c data/indexed.c data/load_options.c data/resume.c
           repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c
           backup/backup_fetch.c backup/backup_moment.c backup/restore_write.c repository/changes.c
           repository/standby_changes.c

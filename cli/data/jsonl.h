@@ -8,19 +8,22 @@
  * `kv dump` writes the first three forms, because keys and values can have any bytes. A line may also mix "key" with
  * "value_text", or "key_text" with "value", and it may have a version and an expiry.
  *
- * Files from other programs may have plain text in "key" and "value". Some text is valid base64 too: "abcd", or any
- * hexadecimal checksum. So struct jsonl_guess guesses whether a file has base64 or text. A dump always has base64. A
- * dump has no header, so it is recognised by two signs: its lines are formatted exactly as above, and its keys ascend.
- * Such a file is base64, although text can have both signs too. The exceptions are a few checksums, and a table
- * of numbers, such as {"key":"A100","value":"1990"}. A dump that looks like such a table begins with an empty line
- * (jsonl_mark()).
- * If the guess is unsure, the user has to choose (kv load --text or --base64). */
+ * Files from other programs may have plain text in "key" and "value", and some text is valid base64 too: "city", or
+ * any hexadecimal checksum. So they are read as base64 only if the first lines are all valid base64, and one of them
+ * has padding or the file begins with an empty line. `kv dump` writes that line if its first lines have no padding.
+ * For any other file the user has to choose (kv load --text or --base64).
+ *
+ * A dump that has failed or was interrupted ends with JSONL_INCOMPLETE, which no load accepts. */
 #pragma once
 
 #include "base/buf.h"
 
 /* Maximum length of a line in bytes: enough for the largest key and value in base64. */
 enum { JSONL_LINE_MAX = 4 << 20 };
+/* The first lines end at one of these limits. */
+enum { JSONL_FIRST_LINES = 500, JSONL_FIRST_BYTES = 512 << 10 };
+
+#define JSONL_INCOMPLETE "{\"incomplete\":true}\n"
 
 struct jsonl_row {
     struct buf key, value;           /* owned */
@@ -40,33 +43,16 @@ MUST_USE err_t jsonl_add_expiry(uint64_t expires_ms, struct buf *out);
 MUST_USE err_t jsonl_read(struct bytes line, bool is_text, struct jsonl_row *ret, struct err *e);
 void jsonl_row_free(struct jsonl_row *row); /* {0} is allowed */
 
-/* What the first lines of a file show: are "key" and "value" base64 or text? Initialise it with {0}. */
-struct jsonl_guess {
-    struct buf last[2];  /* the last raw key, the last versioned key */
-    size_t rows;         /* lines with "key" or "value" */
-    size_t out_of_order; /* keys that were not greater than the previous key in `last` */
-    /* number of lines with "key", and how many of these keys are hexadecimal checksums */
-    size_t keys, checksums;
-    size_t
-        proven_keys; /* keys that end with the padding of base64, or decode to readable text or a table's key */
-    size_t value_bytes;     /* of all values, as they are written */
-    bool has_other_values;  /* some value is no number, or has a version or an expiry */
-    bool is_marked;         /* an empty line comes before the first row */
-    bool differs_from_dump; /* some line differs from what kv dump writes */
-    int base64_rating;      /* greater than 0: base64 is more likely; less than 0: text is */
+/* What the first lines of a file show of "key" and "value". Initialise it with {0}. */
+struct jsonl_sample {
+    size_t lines;
+    bool is_marked; /* the first line is empty, and no row begins otherwise than those of a dump */
+    bool needs_coding;          /* a row has one of these fields */
+    bool has_padding, has_text; /* in such a field. Text is what is not valid base64 */
 };
 
-enum jsonl_coding { JSONL_BASE64, JSONL_TEXT, JSONL_UNSURE };
-
-/* Adds a line. A line that is not a row is ignored. Returns ERR_OK or ERR_NOMEM. */
-MUST_USE err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line);
-/* Returns how "key" and "value" are written. JSONL_TEXT: they are certainly text, because the file is no dump and all
- * its keys are hexadecimal checksums. JSONL_UNSURE: they may be text or base64, so the user has to say which. */
-enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess);
-/* For JSONL_BASE64. False: it is only the more likely coding, so the user must be told of it. */
-bool jsonl_guess_is_proven(const struct jsonl_guess *guess);
-/* For kv dump, after each jsonl_write(), whose line begins at `line_at` in `out`. If the rows so far would be refused
- * as a table of numbers, puts an empty line before them, which all releases skip. That happens only within the first
- * three rows, of which the earlier ones are short: `out` must still have them. Returns ERR_OK or ERR_NOMEM. */
-MUST_USE err_t jsonl_mark(struct jsonl_guess *guess, struct buf *out, size_t line_at);
-void jsonl_guess_free(struct jsonl_guess *guess);
+/* Adds a line, without its newline. One that is no row shows nothing. */
+void jsonl_sample_add(struct jsonl_sample *sample, struct bytes line);
+bool jsonl_sample_is_base64(const struct jsonl_sample *sample);
+/* Returns true if a dump needs an empty line before `head`, which is its beginning. */
+bool jsonl_needs_mark(struct bytes head);

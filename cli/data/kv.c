@@ -57,7 +57,7 @@ static int read_arguments(struct cli *cli, int argc, char **argv, struct kv_argu
     return code;
 }
 
-/* Applies the options --stale and --at, like at_snapshot(). */
+/* Applies the options --stale, --at-least and --at, like at_snapshot(). */
 static int choose_moment(struct cli *cli, uint64_t *snapshot)
 {
     const char *stale = cli_given(cli, "stale");
@@ -66,7 +66,8 @@ static int choose_moment(struct cli *cli, uint64_t *snapshot)
     if (stale != NULL && !cli_number(cli, "--stale", stale, /* 1 hour */ 3600000, &ms, &code))
         return code;
     flotilla_set_staleness(cli->db, (uint32_t)ms);
-    return at_snapshot(cli, /* or_later */ true, snapshot);
+    code = at_least(cli);
+    return code == CLI_OK ? at_snapshot(cli, snapshot) : code;
 }
 
 /* Returns `out` with the key as messages show it: escaped, and cut if it is long. */
@@ -299,12 +300,13 @@ static int delete_versioned(struct cli *cli, const struct buf *key, const uint64
 struct deletion {
     struct progress progress;
     volatile sig_atomic_t *interrupted;
+    uint64_t earlier; /* keys of the other key space */
 };
 
 static bool deletion_goes_on(void *user, uint64_t deleted)
 {
     struct deletion *d = user;
-    progress_update(&d->progress, /* bytes */ 0, deleted);
+    progress_update(&d->progress, /* bytes */ 0, d->earlier + deleted);
     return !*d->interrupted;
 }
 
@@ -317,16 +319,48 @@ static void use_exactly_once(struct cli *cli)
         flotilla_set_exactly_once(cli->db, !is_eventual);
 }
 
-static int delete_range(struct cli *cli, bool cas, const struct flotilla_range *range)
+/* Refuses a range that has versioned keys beside the raw ones. Returns the exit code. */
+static int check_only_raw(struct cli *cli, struct flotilla_range range)
+{
+    struct flotilla_scan *scan = NULL;
+    struct flotilla_error error = { 0 };
+    struct flotilla_row row;
+    bool is_txn = false, is_redis = false; /* these modes have one key space */
+    range.limit = 1;
+    range.keys_only = true;
+    bool has_versioned =
+        flotilla_cas_scan(cli->db, cli->ns, &range, &scan, &error) == FLOTILLA_OK &&
+        flotilla_scan_next(scan, &row, &error);
+    flotilla_scan_close(scan);
+    if (has_versioned && cli_has_mode(cli, "txn", &is_txn, &error) == FLOTILLA_OK && !is_txn)
+        (void)cli_has_mode(cli, "redis", &is_redis, &error);
+    if (error.code != FLOTILLA_OK && error.code != FLOTILLA_MODE_MISMATCH)
+        return cli_error(cli, &error);
+    if (!has_versioned || is_txn || is_redis)
+        return CLI_OK;
+    return cli_fail(cli, CLI_FAILED,
+                    "the range has versioned keys, so nothing was deleted: --raw --cas deletes "
+                    "both kinds of keys, and --raw or --cas only one");
+}
+
+static int delete_range(struct cli *cli, bool raw, bool cas, const struct flotilla_range *range)
 {
     struct deletion d = { .interrupted = cli->catch_interrupts(/* and_sigterm */ false) };
     struct flotilla_error error;
     struct value result = { 0 };
-    uint64_t deleted;
+    uint64_t deleted = 0;
+    int rc = FLOTILLA_OK;
     use_exactly_once(cli);
     progress_begin(&d.progress, cli->err, /* total */ 0);
-    int rc = flotilla_delete_range_until(cli->db, cli->ns, cas, range, deletion_goes_on, &d,
-                                         &deleted, &error);
+    if (raw)
+        rc = flotilla_delete_range_until(cli->db, cli->ns, /* cas */ false, range, deletion_goes_on,
+                                         &d, &deleted, &error);
+    if (cas && rc == FLOTILLA_OK) {
+        d.earlier = deleted;
+        rc = flotilla_delete_range_until(cli->db, cli->ns, /* cas */ true, range, deletion_goes_on,
+                                         &d, &deleted, &error);
+        deleted += d.earlier;
+    }
     progress_end(&d.progress);
     if (rc != FLOTILLA_OK) {
         int code = *d.interrupted ? CLI_INTERRUPTED : cli_error(cli, &error);
@@ -352,9 +386,12 @@ static int run_delete_range(struct cli *cli)
             cli,
             "an empty --prefix or --from is refused, because all keys would match; to delete them, "
             "use --hex --from 00, or drop the namespace");
+    bool raw = cli_given(cli, "raw") != NULL, cas = cli_given(cli, "cas") != NULL;
     int code = kv_range_read(cli, &r);
+    if (code == CLI_OK && !raw && !cas)
+        code = check_only_raw(cli, r.range);
     if (code == CLI_OK)
-        code = delete_range(cli, cli_given(cli, "cas") != NULL, &r.range);
+        code = delete_range(cli, raw || !cas, cas, &r.range);
     kv_range_free(&r);
     return code;
 }
@@ -373,6 +410,8 @@ static int run_delete(struct cli *cli, int argc, char **argv)
         return cli_usage(cli, "give either a KEY, or a range with --prefix, --from or --to");
     if (has_range)
         return has_expect ? cli_usage(cli, "--expect is for a single key") : run_delete_range(cli);
+    if (cas && cli_given(cli, "raw") != NULL)
+        return cli_usage(cli, "--raw with --cas is for a range");
     struct kv_arguments args;
     int code = read_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
@@ -446,7 +485,7 @@ static int run_expire(struct cli *cli, int argc, char **argv)
 
 /* ---- scan ---- */
 
-/* Without --limit, a scan shows SCAN_LIMIT rows. Tables cut values after SCAN_CUT bytes, except with --hex and
+/* Without --limit, a table on a terminal shows SCAN_LIMIT rows. Tables cut values after SCAN_CUT bytes, except with --hex and
  * --base64. */
 enum { SCAN_LIMIT = 100, SCAN_CUT = 80 };
 
@@ -454,7 +493,7 @@ enum { SCAN_LIMIT = 100, SCAN_CUT = 80 };
 static bool read_limit(struct cli *cli, uint64_t *limit, int *code)
 {
     const char *text = cli_given(cli, "limit");
-    *limit = SCAN_LIMIT;
+    *limit = cli->format == CLI_TABLE && text_terminal_width(cli->out) > 0 ? SCAN_LIMIT : 0;
     return text == NULL || cli_number(cli, "--limit", text, UINT64_MAX - 1, limit, code);
 }
 
@@ -573,7 +612,7 @@ static int run_history(struct cli *cli, int argc, char **argv)
 /* ---- Table of commands ---- */
 
 static const struct cli_option put_options[] = {
-    { "stamp", 0, NULL, "print the stamp of the write, for kv get --at" },
+    { "stamp", 0, NULL, "print the stamp of the write, for kv get --at and --at-least" },
     EXPIRY_OPTIONS,
     KEEP_TTL_OPTION,
     CODING_OPTIONS,
@@ -584,11 +623,14 @@ static const struct cli_option get_options[] = {
     { "stale", 0, "MS",
       "allow any replica to answer, with a state that is at most MS milliseconds old" },
     AT_OPTION,
+    AT_LEAST_OPTION,
     CODING_OPTIONS,
     { 0 },
 };
 static const struct cli_option delete_options[] = {
     { "cas", 0, NULL, "delete a versioned key; the delete counts as a version" },
+    { "raw", 0, NULL,
+      "delete the raw keys of a range, and leave its versioned keys unless --cas is given too" },
     { "expect", 0, "N", "with --cas: delete only if the version is N" },
     { "prefix", 0, "PREFIX", "instead of KEY: all keys that begin with this" },
     { "from", 0, "KEY", "instead of KEY: all keys from this one on" },
@@ -615,24 +657,25 @@ static const struct cli_option scan_options[] = {
     { "to", 0, "KEY", "stop before this key (default: the end of the namespace)" },
     { "prefix", 0, "PREFIX", "only keys that begin with this" },
     { "reverse", 0, NULL, "show the same range in descending order" },
-    { "limit", 0, "N", "show at most N rows; 0: all (default: 100)" },
+    { "limit", 0, "N",
+      "show at most N rows; 0: all (default: 100 in a table on a terminal, else all)" },
     { "cas", 0, NULL, "scan the versioned keys, and show their versions" },
     { "keys-only", 0, NULL, "leave out the values" },
     { "stale", 0, "MS",
       "allow any replica to answer, with a state that is at most MS milliseconds old" },
     AT_OPTION,
+    AT_LEAST_OPTION,
     CODING_OPTIONS,
     { 0 },
 };
 static const struct cli_option history_options[] = {
-    { "limit", 0, "N", "show at most N changes; 0: all (default: 100)" },
+    { "limit", 0, "N",
+      "show at most N changes; 0: all (default: 100 in a table on a terminal, else all)" },
     CODING_OPTIONS,
     { 0 },
 };
 
-#define WITHOUT_HISTORY                                                                            \
-    "Snapshots need a namespace with --history. In others, --at with a stamp or time lets any\n"   \
-    "replica answer that has all writes up to then, and perhaps later ones.\n"
+#define AT_DETAIL "--at needs a namespace with --history.\n"
 
 const struct cli_command cli_kv_commands[] = {
     { .name = "kv put",
@@ -655,7 +698,7 @@ const struct cli_command cli_kv_commands[] = {
       .summary = "read a key; a miss exits with 1",
       .detail =
           "Tables show non-printable bytes as \\xNN. -o raw writes exactly the value, without a newline. Raw and versioned\n"
-          "keys (--cas) are separate key spaces, except in the mode txn.\n" WITHOUT_HISTORY,
+          "keys (--cas) are separate key spaces, except in the mode txn.\n" AT_DETAIL,
       .examples = "flotilla kv get k1\n"
                   "flotilla kv get photo -o raw > photo.jpg\n"
                   "flotilla kv get counter --cas\n"
@@ -673,7 +716,8 @@ const struct cli_command cli_kv_commands[] = {
       .detail =
           "Deleting a raw key that does not exist is no error; for a versioned key it exits with 1. The versions of a deleted\n"
           "key continue when it is created again. A range is deleted in batches, not at once: keys that are written meanwhile\n"
-          "may remain. After an error or Ctrl-C, run the command again.\n",
+          "may remain. After an error or Ctrl-C, run the command again. A range that has versioned keys needs --raw,\n"
+          "--cas or both.\n",
       .examples = "flotilla kv delete k1\n"
                   "flotilla kv delete counter --cas\n"
                   "flotilla kv delete counter --cas --expect 3\n"
@@ -732,7 +776,7 @@ const struct cli_command cli_kv_commands[] = {
       .summary = "list keys in their order",
       .detail =
           "Tables cut values after 80 bytes; the other formats are exact. Each page shows one moment; only in a snapshot\n"
-          "the whole scan does.\n" WITHOUT_HISTORY,
+          "the whole scan does.\n" AT_DETAIL,
       .examples = "flotilla kv scan --from a --to b --limit 100 -o json\n"
                   "flotilla kv scan --prefix user/ --keys-only\n"
                   "flotilla kv scan --prefix event/ --reverse --limit 10\n"

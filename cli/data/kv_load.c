@@ -23,11 +23,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/must.h"
 #include "base/txn_wire.h"
 #include "expiry.h"
 #include "import/import.h"
+#include "indexed.h"
 #include "input.h"
 #include "jsonl.h"
+#include "load_options.h"
 #include "progress.h"
 #include "resume.h"
 #include "storage/command.h"
@@ -71,9 +74,9 @@ struct loader {
     const char *unit;    /* what messages call a line: "line", "row" or "item" */
     bool cas;            /* --cas: write all rows as versioned keys */
     bool text;           /* "key" and "value" are text, not base64 */
-    bool base64;         /* --base64 was given, or the command that resumes the load needs it */
     bool coding_unknown; /* it is not known yet whether "key" and "value" are text or base64 */
-    struct jsonl_guess guess;
+    struct jsonl_sample sample;
+    uint64_t skip; /* lines up to this one are left out */
     /* Lines that are held back while `coding_unknown` is set, each with a newline. They follow line number `line`. */
     struct buf kept;
     size_t kept_lines;
@@ -89,13 +92,17 @@ struct loader {
     uint64_t conflicts;   /* number of versioned keys that existed already, and were not changed */
     uint64_t refused;     /* number of rows that the node has refused */
     uint64_t expired;     /* number of rows that were left out, because their time had passed */
-    enum { EXPIRY_UNKNOWN, EXPIRY_KEPT, EXPIRY_DROPPED } expiry; /* by the namespace's mode */
-    uint64_t clock_ms;  /* of expiry_clock(), with EXPIRY_KEPT */
-    bool eventual;      /* the namespace is eventual: no exactly-once writes */
-    bool closing;       /* the handle is being closed: nothing is sent again */
-    bool is_bad_file;   /* the error is about the whole file: resuming does not help */
-    bool is_bad_syntax; /* the input cannot be read beyond `bad_line` */
-    int code;           /* CLI_OK, or the exit code */
+    enum { EXPIRY_UNKNOWN, EXPIRY_KEPT, EXPIRY_DROPPED } expiry;
+    uint64_t clock_ms; /* of expiry_clock(), with EXPIRY_KEPT */
+    struct indexed indexed;
+    bool bypasses_indexes; /* the option */
+    bool
+        has_made_tables; /* it has loaded their states, so a load that resumes it would find them */
+    bool eventual;       /* the namespace is eventual: no exactly-once writes */
+    bool closing;        /* the handle is being closed: nothing is sent again */
+    bool is_bad_file;    /* the error is about the whole file: resuming does not help */
+    bool is_bad_syntax;  /* the input cannot be read beyond `bad_line` */
+    int code;            /* CLI_OK, or the exit code */
     struct progress progress;
     volatile sig_atomic_t *interrupted;
 };
@@ -381,6 +388,33 @@ static err_t check_sizes(const struct load_row *row, struct err *e)
     return ERR_OK;
 }
 
+static err_t check_indexes(struct loader *l, struct bytes key, struct err *e)
+{
+    struct flotilla_error error = { 0 };
+    struct bytes table;
+    if (l->bypasses_indexes)
+        return ERR_OK;
+    if (indexed_find(&l->indexed, l->cli, key, &table, &error) != FLOTILLA_OK)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "its key may belong to a table with indexes; if not, give --bypass-indexes. "
+                       "The tables cannot be read: %s",
+                       error.message);
+    if (table.len > 0)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "it belongs to the table \"%.*s\", whose indexes a load does not update. "
+                       "Write the row with a procedure; or stop the app's writers, load with "
+                       "--bypass-indexes, and run flotilla app indexes --rebuild",
+                       (int)table.len, (const char *)table.data);
+    l->has_made_tables |= indexed_is_state(key);
+    return ERR_OK;
+}
+
+static err_t check_row(struct loader *l, const struct load_row *row, struct err *e)
+{
+    err_t rc = check_sizes(row, e);
+    return rc == ERR_OK ? check_indexes(l, row->key, e) : rc;
+}
+
 static void fail_at(struct loader *l, uint64_t line, const struct err *e)
 {
     l->bad_line = line;
@@ -391,28 +425,28 @@ static void fail_at(struct loader *l, uint64_t line, const struct err *e)
 /* ---- Dumps ---- */
 
 /* Prepares for the first row with an expiry. */
-static void meet_expiry(struct loader *l)
+static err_t meet_expiry(struct loader *l, struct err *e)
 {
     struct flotilla_error error;
     bool is_txn;
     if (cli_has_mode(l->cli, "txn", &is_txn, &error) != FLOTILLA_OK)
         l->code = cli_error(l->cli, &error);
     else if (!is_txn)
-        cli_warn(
-            l->cli,
-            "line %" PRIu64
-            " has an expiry, but such keys become permanent: only a namespace of the mode txn has expiry",
-            l->line);
+        return err_set(
+            e, ERR_MODE_MISMATCH,
+            "its key expires, which needs a namespace of the mode txn; --no-expiry makes "
+            "such keys permanent");
     else if (expiry_clock(l->cli, &l->clock_ms) != CLI_OK)
         l->code = CLI_FAILED;
-    l->expiry = is_txn ? EXPIRY_KEPT : EXPIRY_DROPPED;
+    l->expiry = EXPIRY_KEPT;
+    return ERR_OK;
 }
 
 static err_t add_expiring(struct loader *l, const struct load_row *row, uint64_t expires_ms,
                           struct err *e)
 {
-    if (l->expiry == EXPIRY_UNKNOWN)
-        meet_expiry(l);
+    if (l->expiry == EXPIRY_UNKNOWN && meet_expiry(l, e) != ERR_OK)
+        return e->code;
     uint64_t now_ms = l->clock_ms + progress_now();
     if (l->code != CLI_OK)
         return ERR_OK;
@@ -436,7 +470,7 @@ static void load_row(struct loader *l, struct bytes text, struct err *e)
     l->first_line_is_no_row = rc != ERR_OK && l->line == 1;
     const struct load_row parsed = { buf_bytes(&row.key), buf_bytes(&row.value), row.versioned };
     if (rc == ERR_OK)
-        rc = check_sizes(&parsed, e);
+        rc = check_row(l, &parsed, e);
     if (rc == ERR_OK && row.expires_ms != 0)
         rc = add_expiring(l, &parsed, row.expires_ms, e);
     else if (rc == ERR_OK)
@@ -452,7 +486,8 @@ static void load_row(struct loader *l, struct bytes text, struct err *e)
 /* Loads a line, or ends the load if that is impossible. If the line could not be read, `e` has the error. */
 static void load_line(struct loader *l, struct bytes text, struct err *e)
 {
-    l->line++;
+    if (++l->line <= l->skip)
+        return;
     if (e->code != ERR_OK)
         l->bad_line = l->line;
     else if (!input_is_blank(text))
@@ -461,38 +496,21 @@ static void load_line(struct loader *l, struct bytes text, struct err *e)
         fail_at(l, l->line, e);
 }
 
-/* Decides whether "key" and "value" are text or base64, and then loads the lines in `kept`. Does nothing if that is
- * decided already, or if no lines are kept. */
+/* Loads the lines in `kept`, unless their "key" and "value" could be text. */
 static void decide_coding(struct loader *l)
 {
-    if (!l->coding_unknown || l->kept_lines == 0)
-        return;
-    l->coding_unknown = false;
-    enum jsonl_coding coding = jsonl_guess_coding(&l->guess);
-    if (coding == JSONL_UNSURE) {
-        l->code = cli_fail(
-            l->cli, CLI_FAILED,
-            "\"key\" and \"value\" look like text, and could be base64 too; nothing "
-            "was stored\n"
-            "say which: --text if they are text, --base64 if they are base64, as in a dump");
+    if (l->sample.needs_coding && l->coding_unknown && !jsonl_sample_is_base64(&l->sample)) {
+        l->code =
+            cli_fail(l->cli, CLI_FAILED,
+                     "\"key\" and \"value\" %s; %s\nsay which: --text if they are text, "
+                     "--base64 if they are base64, as in a dump",
+                     l->sample.has_text ? "are not base64 in all lines" : "could be text or base64",
+                     l->line <= l->skip ? "nothing was stored"
+                                        : "only the lines before the first of them were stored");
         l->is_bad_file = true;
         return;
     }
-    l->text = coding == JSONL_TEXT;
-    /* If the base64 may be text, put --base64 into the printed resume command. A resumed load sees only the
-     * remaining lines, so it might guess wrongly. */
-    l->base64 = coding == JSONL_BASE64 && !jsonl_guess_is_proven(&l->guess);
-    if (l->text)
-        fputs("flotilla kv load: \"key\" and \"value\" are taken as text, because the keys look "
-              "like checksums; if they are base64, give --base64\n",
-              l->cli->err);
-    if (l->base64)
-        fputs(
-            "flotilla kv load: warning: \"key\" and \"value\" are decoded as base64, as in a "
-            "dump, but they may be text\n"
-            "if they are text, other bytes are stored: delete these keys (kv delete --base64 KEY), "
-            "and load the file with --text\n",
-            l->cli->err);
+    l->coding_unknown &= !l->sample.needs_coding;
     for (size_t at = 0; at < l->kept.len && l->code == CLI_OK && !*l->interrupted;) {
         const uint8_t *line = l->kept.data + at, *end = memchr(line, '\n', l->kept.len - at);
         struct err e = { 0 };
@@ -500,19 +518,20 @@ static void decide_coding(struct loader *l)
         at += (size_t)(end - line) + 1;
     }
     buf_free(&l->kept);
+    l->kept_lines = 0;
 }
 
-/* Keeps a line until it is known whether the file has text or base64. Decides that when enough lines are kept. */
-static void keep_line(struct loader *l, struct bytes text)
+/* Keeps the lines from the first one with "key" or "value" on, until they show whether these are base64. */
+static void sample_line(struct loader *l, struct bytes text)
 {
-    err_t rc = jsonl_guess_add(&l->guess, text);
-    if (rc == ERR_OK)
-        rc = buf_append(&l->kept, text);
-    if (rc == ERR_OK)
-        rc = buf_append(&l->kept, BYTES("\n"));
-    if (rc != ERR_OK)
-        l->code = cli_fail(l->cli, CLI_FAILED, "out of memory");
-    else if (++l->kept_lines == BATCH_ROWS || l->kept.len >= BATCH_BYTES)
+    jsonl_sample_add(&l->sample, text);
+    if (!l->sample.needs_coding) {
+        load_line(l, text, &(struct err){ 0 });
+        return;
+    }
+    must_append(&l->kept, text);
+    must_append(&l->kept, BYTES("\n"));
+    if (++l->kept_lines == JSONL_FIRST_LINES || l->kept.len >= JSONL_FIRST_BYTES)
         decide_coding(l);
 }
 
@@ -528,15 +547,15 @@ static void wait_for_input(struct loader *l)
     l->quiet_ms = poll(fds, 2, wait_ms) == 0 ? l->quiet_ms + wait_ms : 0;
     if (l->quiet_ms >= QUIET_MS) {
         l->quiet_ms = 0;
-        decide_coding(l);
+        if (jsonl_sample_is_base64(&l->sample)) /* else the padding may yet come */
+            decide_coding(l);
         send_batch(l);
     }
     flotilla_process(db);
     progress_update(&l->progress, l->bytes, l->done_rows);
 }
 
-/* Loads the input, except its first `skip` lines. */
-static void read_dump(struct loader *l, uint64_t skip)
+static void read_dump(struct loader *l)
 {
     while (l->code == CLI_OK && !*l->interrupted) {
         struct bytes text = { 0 };
@@ -562,10 +581,8 @@ static void read_dump(struct loader *l, uint64_t skip)
         }
         /* input_line() does not report the length of a line that it refuses, so count the maximum for it */
         l->bytes += state == INPUT_LINE ? text.len + 1 : JSONL_LINE_MAX;
-        if (l->line < skip)
-            l->line++;
-        else if (l->coding_unknown && state == INPUT_LINE)
-            keep_line(l, text);
+        if (l->coding_unknown && state == INPUT_LINE)
+            sample_line(l, text);
         else
             load_line(l, text, &e);
     }
@@ -581,7 +598,7 @@ static void row_imported(void *user, uint64_t number, struct bytes key, struct b
     if (l->code != CLI_OK || *l->interrupted)
         return;
     l->line = number;
-    if (check_sizes(&row, &e) == ERR_OK)
+    if (check_row(l, &row, &e) == ERR_OK)
         add_row(l, &row, /* ttl_ms */ 0);
     else
         fail_at(l, number, &e);
@@ -612,9 +629,7 @@ static bool read_bytes(struct loader *l)
 
 static void read_import(struct loader *l, struct import_options options)
 {
-    l->unit = options.format == IMPORT_CSV    ? "row"
-              : options.format == IMPORT_JSON ? "item"
-                                              : "line";
+    l->unit = import_unit(options.format);
     options.row = row_imported;
     options.note = print_note;
     options.user = l;
@@ -656,7 +671,7 @@ static void read_input(struct loader *l, struct import_options options)
             "the options for tables, fields and encodings do not apply to a dump; for other JSON Lines give --format jsonl");
     } else {
         l->is_bad_file = false;
-        options.format == IMPORT_DUMP ? read_dump(l, options.skip) : read_import(l, options);
+        options.format == IMPORT_DUMP ? read_dump(l) : read_import(l, options);
     }
 }
 
@@ -664,7 +679,7 @@ static void read_input(struct loader *l, struct import_options options)
 
 static void print_resume_command(struct loader *l, uint64_t skip, const char *name)
 {
-    resume_print(l->cli, skip, l->text ? " --text" : l->base64 ? " --base64" : "", name);
+    resume_print(l->cli, skip, l->has_made_tables, name);
 }
 
 /* Prints how many rows were loaded. After an error or Ctrl-C, also prints the commands that continue the load. */
@@ -737,9 +752,11 @@ static int load_file(struct cli *cli, const char *name, int fd,
                           .cas = cli_given(cli, "cas") != NULL,
                           .unit = "line",
                           .text = options->text,
-                          .base64 = options->base64,
+                          .coding_unknown = !options->text && !options->base64,
+                          .skip = options->skip,
+                          .expiry = options->no_expiry ? EXPIRY_DROPPED : EXPIRY_UNKNOWN,
+                          .bypasses_indexes = cli_given(cli, "bypass-indexes") != NULL,
                           .done_line = options->skip };
-    l->coding_unknown = !l->text && !l->base64;
     flotilla_set_exactly_once(cli->db, true);
     flotilla_set_timeout(cli->db, cli->wait_ms); /* for expiring rows */
     l->interrupted = cli->catch_interrupts(/* and_sigterm */ false);
@@ -780,56 +797,17 @@ static int load_file(struct cli *cli, const char *name, int fd,
     for (int i = 0; i < BATCHES; i++)
         flotilla_batch_free(l->batches[i].batch);
     input_free(&l->input);
-    jsonl_guess_free(&l->guess);
+    indexed_free(&l->indexed);
     buf_free(&l->kept);
     free(l);
     return code;
-}
-
-/* Returns CLI_OK, or prints the mistake and returns the exit code. */
-static int read_options(struct cli *cli, struct import_options *o)
-{
-    static const char *const formats[] = { [IMPORT_DUMP] = "dump",
-                                           [IMPORT_CSV] = "csv",
-                                           [IMPORT_JSON] = "json",
-                                           [IMPORT_LINES] = "jsonl" };
-    const char *format = cli_given(cli, "format"), *separator = cli_given(cli, "separator");
-    *o = (struct import_options){ .key = cli_given(cli, "key"),
-                                  .value = cli_given(cli, "value"),
-                                  .encoding = cli_given(cli, "encoding"),
-                                  .no_header = cli_given(cli, "no-header") != NULL,
-                                  .record = cli_given(cli, "record") != NULL,
-                                  .text = cli_given(cli, "text") != NULL,
-                                  .base64 = cli_given(cli, "base64") != NULL };
-    for (enum import_format f = IMPORT_DUMP; format != NULL && f <= IMPORT_LINES; f++)
-        if (strcmp(format, formats[f]) == 0)
-            o->format = f;
-    if (format != NULL && o->format == IMPORT_UNKNOWN)
-        return cli_usage(
-            cli, "--format is dump, csv (also for TSV), json (also for etcd and Consul), or jsonl");
-    if (separator != NULL) {
-        if (strcmp(separator, "tab") == 0 || strcmp(separator, "\\t") == 0)
-            separator = "\t";
-        if (strlen(separator) != 1 || strchr("\"\r\n", separator[0]) != NULL)
-            return cli_usage(cli, "--separator is one character, such as ';', or the word tab");
-        o->separator = separator[0];
-    }
-    int code;
-    const char *skip_text = cli_given(cli, "skip");
-    if (o->record && o->value != NULL)
-        return cli_usage(cli, "--record makes the whole row the value: leave out --value");
-    if (o->text && o->base64)
-        return cli_usage(cli, "--text and --base64 cannot be used together");
-    if (skip_text != NULL && !cli_number(cli, "--skip", skip_text, UINT64_MAX, &o->skip, &code))
-        return code;
-    return CLI_OK;
 }
 
 static int run_load(struct cli *cli, int argc, char **argv)
 {
     (void)argc;
     struct import_options options;
-    int code = read_options(cli, &options);
+    int code = load_options_read(cli, &options);
     if (code != CLI_OK)
         return code;
     if (strcmp(argv[0], "-") == 0)
@@ -844,23 +822,6 @@ static int run_load(struct cli *cli, int argc, char **argv)
 
 /* ---- Table of commands ---- */
 
-static const struct cli_option load_options[] = {
-    { "skip", 0, "N", "skip the first N lines, rows or items, to resume an interrupted load" },
-    { "cas", 0, NULL, "write all rows as versioned keys, also those without a version" },
-    { "text", 0, NULL, "\"key\" and \"value\" are text, not base64" },
-    { "base64", 0, NULL, "\"key\" and \"value\" are base64, also where they look like text" },
-    { "key", 0, "NAME", "the column or field with the keys; default: key" },
-    { "value", 0, "NAME", "the column or field with the values; default: value" },
-    { "record", 0, NULL, "instead of --value: the value is the whole row or object, as JSON" },
-    { "no-header", 0, NULL,
-      "the table has no header: --key and --value are numbers, by default 1 and 2" },
-    { "separator", 0, "CHAR", "the table's separator, or the word tab; default: as in the header" },
-    { "encoding", 0, "NAME",
-      "of a table or JSON file that is not UTF-8 or UTF-16, such as windows-1252" },
-    { "format", 0, "NAME", "dump, csv, json or jsonl; default: told from the first bytes" },
-    { 0 },
-};
-
 const struct cli_command cli_kv_load_commands[] = {
     { .name = "kv load",
       .arguments = "FILE|-",
@@ -872,6 +833,7 @@ const struct cli_command cli_kv_load_commands[] = {
           "A dump has a JSON object per line: \"key\" and \"value\" in base64, or \"key_text\" and \"value_text\" for rows written by hand.\n"
           "Lines with a version create versioned keys, whose versions begin at 1 again; a key that exists is left as it is, and\n"
           "counted. Of several lines with the same raw key the last one wins. A key with \"expires_ms\" expires at that time.\n"
+          "In other files, a repeated header, a row of totals, and a key with two values stop the load.\n"
           "\n"
           "While no node answers, or the leader changes, the load retries for a minute (or --timeout). Ctrl-C ends it after the\n"
           "batches that are under way, and prints the command that resumes it.\n",

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "load_options.h"
 #include "text.h"
 
 /* Prints a word of a command line, quoted for the shell if necessary. */
@@ -26,17 +27,17 @@ static void print_word(FILE *out, const char *word)
 }
 
 /* Prints an option of this command as it was given, if it was. */
-static void print_option(struct cli *cli, const char *name)
+static void print_option(struct cli *cli, const struct cli_option *option)
 {
-    const char *argument = cli_given(cli, name);
+    const char *argument = cli_given(cli, option->name);
     if (argument == NULL)
         return;
-    fprintf(cli->err, " --%s", name);
-    if (strcmp(name, "no-header") != 0 && strcmp(name, "record") != 0)
+    fprintf(cli->err, " --%s", option->name);
+    if (option->argument != NULL)
         print_word(cli->err, argument);
 }
 
-void resume_print(struct cli *cli, uint64_t skip, const char *coding, const char *file)
+void resume_print(struct cli *cli, uint64_t skip, bool bypasses_indexes, const char *file)
 {
     fputs("flotilla", cli->err);
     /* Print -e whenever the user has set the endpoint, even to the default address. Without -e, the resumed load might
@@ -61,12 +62,11 @@ void resume_print(struct cli *cli, uint64_t skip, const char *coding, const char
         fputs(" -n", cli->err);
         print_word(cli->err, cli->namespace_name);
     }
-    fprintf(cli->err, " kv load --skip %" PRIu64 "%s%s", skip,
-            cli_given(cli, "cas") != NULL ? " --cas" : "", coding);
-    static const char *const options[] = { "format",   "key",       "value",    "record",
-                                           "encoding", "separator", "no-header" };
-    for (size_t i = 0; i < sizeof options / sizeof *options; i++)
-        print_option(cli, options[i]);
+    fprintf(cli->err, " kv load --skip %" PRIu64 "%s", skip,
+            bypasses_indexes ? " --bypass-indexes" : "");
+    for (const struct cli_option *option = load_options; option->name != NULL; option++)
+        if (strcmp(option->name, "skip") != 0)
+            print_option(cli, option);
     print_word(cli->err, file);
     fputc('\n', cli->err);
 }

@@ -1,7 +1,7 @@
-/* The command line that continues a `flotilla kv load`. */
+/* The command line that resumes a `flotilla kv load`. */
 #pragma once
 
 #include "cli.h"
 
-/* Prints it on standard error. `skip`: the lines that are done. `coding`: " --text", " --base64" or "". */
-void resume_print(struct cli *cli, uint64_t skip, const char *coding, const char *file);
+/* Prints it to cli->err, with the options that were given. `bypasses_indexes`: with that option too. */
+void resume_print(struct cli *cli, uint64_t skip, bool bypasses_indexes, const char *file);

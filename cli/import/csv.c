@@ -4,6 +4,7 @@
  *      Key;Note;Value         the header: the first row that has both names, with some separator
  *      a;;"1;5"               data
  *      ;;                     empty rows are left out
+ *      Key;Note;Value         an error: the header again, as in files that were joined
  *
  * A record is a JSON object with the names of the header, whose values are all strings.
  * Cells are stored as they are. Only if the header has a space after each separator are unquoted cells trimmed. */
@@ -11,6 +12,7 @@
 
 #include <csv.h>
 #include <inttypes.h>
+#include <strings.h>
 
 #include "base/must.h"
 #include "base/units.h"
@@ -36,10 +38,15 @@ struct import_csv {
     size_t columns; /* 0: the header is not found yet */
     size_t key_column, value_column;
     struct cells names; /* for records; empty without a header */
+    /* Two names of the header, by which it is recognised again: the key's, and the value's or else any other. */
+    struct buf signs[2];
+    size_t sign_columns[2];
     struct csv_parser parser;
     struct {
         size_t cells, filled; /* `filled`: the cells up to the last one that is not blank */
         struct buf key, value;
+        bool has_sign[2];
+        bool is_rearranged; /* a sign is in another column than in the header */
     } row;
 };
 
@@ -77,6 +84,23 @@ static void add_to_record(struct import_csv *c, struct bytes cell)
     append_string(record, cell);
 }
 
+static void look_for_signs(struct import_csv *c, struct bytes cell)
+{
+    const struct bytes mark = BYTES("\xef\xbb\xbf");
+    if (bytes_starts_with(cell, mark))
+        cell = bytes_from(cell.data + mark.len, cell.len - mark.len);
+    cell = import_trim(cell);
+    if (cell.len >= 2 && cell.data[0] == '"' && cell.data[cell.len - 1] == '"') /* after the mark */
+        cell = bytes_from(cell.data + 1, cell.len - 2);
+    for (int i = 0; i < 2; i++) {
+        if (cell.len == 0 || cell.len != c->signs[i].len ||
+            strncasecmp((const char *)cell.data, (const char *)c->signs[i].data, cell.len) != 0)
+            continue;
+        c->row.has_sign[i] = true;
+        c->row.is_rearranged |= c->row.cells != c->sign_columns[i];
+    }
+}
+
 static void cell_read(void *data, size_t len, void *user)
 {
     struct import_csv *c = user;
@@ -87,6 +111,8 @@ static void cell_read(void *data, size_t len, void *user)
         add_to_record(c, cell);
     else if (c->row.cells == c->value_column)
         must_append(&c->row.value, cell);
+    look_for_signs(c, cell);
+    import_totals_cell(&c->im->totals, cell);
     c->row.cells++;
     if (import_trim(cell).len > 0)
         c->row.filled = c->row.cells;
@@ -96,6 +122,12 @@ static void deliver(struct import_csv *c)
 {
     struct import *im = c->im;
     struct bytes key = buf_bytes(&c->row.key);
+    bool is_header = c->row.has_sign[0] && (c->row.has_sign[1] || c->signs[1].len == 0);
+    if (is_header && !im->options.all_rows)
+        import_fail(im, c->row.is_rearranged ? BAD_SYNTAX : BAD_ROW,
+                    "it repeats the header%s: if files were joined, load each by itself; if it is "
+                    "data, give --all-rows",
+                    c->row.is_rearranged ? " with other columns" : "");
     /* An unquoted separator may have pushed out an empty cell. That is unlikely only in a row of a key and a value. */
     if (c->row.filled > c->columns || (c->row.cells > c->columns && c->row.filled > 2))
         import_fail(
@@ -124,9 +156,12 @@ static void row_read(int terminator, void *user)
     struct import_csv *c = user;
     if (c->row.filled > 0)
         deliver(c);
+    else
+        c->im->totals.cells = 0;
     c->im->number += c->row.cells > 0 || terminator != '\n' || !c->after_cr;
     c->after_cr = terminator == '\r';
     c->row.cells = c->row.filled = 0;
+    c->row.has_sign[0] = c->row.has_sign[1] = c->row.is_rearranged = false;
     buf_clear(&c->row.key);
     buf_clear(&c->row.value);
 }
@@ -212,6 +247,18 @@ static int find_column(struct import *im, const struct cells *cells, const char 
     return number >= 1 && number <= cells->count ? (int)number - 1 : IMPORT_MISSING;
 }
 
+static void keep_signs(struct import_csv *c, const struct cells *header, size_t key, size_t other)
+{
+    for (size_t i = 0; other == key && i < header->count; i++)
+        other = header->items[i].len > 0 ? i : other;
+    c->sign_columns[0] = key;
+    c->sign_columns[1] = other;
+    for (int i = 0; i < (other != key ? 2 : 1); i++) {
+        buf_clear(&c->signs[i]);
+        must_append(&c->signs[i], import_trim(buf_bytes(&header->items[c->sign_columns[i]])));
+    }
+}
+
 static bool has_space_after_each(struct bytes row, char separator)
 {
     for (size_t i = 0; i + 1 < row.len; i++)
@@ -233,6 +280,8 @@ static void try_separator(struct import_csv *c, struct bytes row, char separator
     size_t filled = 0;
     for (size_t i = 0; i < cells.count; i++)
         filled += cells.items[i].len > 0;
+    if (key >= 0 && value >= 0 && !im->options.no_header)
+        keep_signs(c, &cells, (size_t)key, (size_t)value);
     cells_free(&cells);
     if (filled > c->search.likely_cells) {
         c->search.likely_cells = filled;
@@ -353,6 +402,8 @@ void import_csv_free(struct import_csv *c)
 {
     csv_free(&c->parser);
     cells_free(&c->names);
+    buf_free(&c->signs[0]);
+    buf_free(&c->signs[1]);
     buf_free(&c->search.row);
     buf_free(&c->search.likely);
     buf_free(&c->row.key);

@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <strings.h>
 
 #include "base/base64.h"
@@ -10,7 +11,7 @@
 #include "base/quoted.h"
 #include "base/utf8.h"
 
-enum { DETECT_BYTES_MAX = 64 << 10, MAGIC_BYTES = 4 };
+enum { DETECT_BYTES_MAX = 64 << 10, MAGIC_BYTES = 4, SHOWN_BYTES = 80 };
 
 /* Recognises a dump whose first line is a comment, or damaged. */
 static bool has_row_of_dump(struct bytes head)
@@ -104,13 +105,51 @@ static struct bytes decode(struct import *im, const char *what, struct import_fi
     return buf_bytes(room);
 }
 
+static void check_unique(struct import *im, struct bytes key, struct bytes value)
+{
+    struct import_conflict conflict;
+    struct err e = { 0 };
+    struct bytes shown = utf8_cut(key, SHOWN_BYTES);
+    if (import_seen_add(im->seen, im->number, key, value, &conflict, &e) != ERR_OK)
+        import_fail(im, BAD_SYNTAX, "%s; set TMPDIR, or give --last-wins", e.msg);
+    else if (conflict.later != 0)
+        import_fail(im, BAD_ROW,
+                    "its key \"%.*s\" has another value in %s %" PRIu64
+                    ": choose a --key that is unique, or give --last-wins",
+                    (int)shown.len, (const char *)shown.data, import_unit(im->options.format),
+                    conflict.earlier);
+}
+
+/* Compares the rows that were too far apart for check_unique(). */
+static void check_all_unique(struct import *im)
+{
+    struct import_conflict conflict;
+    struct err e = { 0 };
+    if (import_seen_end(im->seen, &conflict, &e) != ERR_OK)
+        import_fail(im, BAD_FILE, "all is stored, but a key may have had two values: %s", e.msg);
+    else if (conflict.later != 0)
+        import_fail(im, BAD_FILE,
+                    "%ss %" PRIu64 " and %" PRIu64 " give one key different values, and the later "
+                    "one is stored: correct the file and load it again, or give --last-wins",
+                    import_unit(im->options.format), conflict.earlier, conflict.later);
+}
+
+const char *import_unit(enum import_format format)
+{
+    return format == IMPORT_CSV ? "row" : format == IMPORT_JSON ? "item" : "line";
+}
+
 void import_row(struct import *im, struct import_field key, struct import_field value)
 {
     struct buf key_room = { 0 }, value_room = { 0 };
     key.bytes = decode(im, "key", key, &key_room);
     value.bytes = decode(im, "value", value, &value_room);
+    if (import_totals_row(&im->totals, key.bytes) && !im->options.all_rows)
+        import_fail(im, BAD_ROW, "it has the totals of the others; if it is data, give --all-rows");
     if (key.bytes.len == 0)
         import_fail(im, BAD_ROW, "the key is empty");
+    if (im->seen != NULL && !import_failed(im))
+        check_unique(im, key.bytes, value.bytes);
     if (!import_failed(im) && im->number > im->options.skip)
         im->options.row(im->options.user, im->number, key.bytes, value.bytes);
     buf_free(&key_room);
@@ -244,6 +283,8 @@ struct import *import_new(const struct import_options *options)
         im->options.key = options->no_header ? "1" : "key";
     if (options->value == NULL)
         im->options.value = options->no_header ? "2" : "value";
+    if (!options->last_wins)
+        im->seen = import_seen_new(options->keys_in_memory, options->skip);
     if (options->format == IMPORT_CSV)
         im->csv = import_csv_new(im);
     else
@@ -266,6 +307,8 @@ const struct import_error *import_feed(struct import *im, struct bytes bytes, bo
         else
             import_json_end(im->json);
     }
+    if (is_last && !import_failed(im) && im->seen != NULL)
+        check_all_unique(im);
     return import_failed(im) ? &im->error : NULL;
 }
 
@@ -277,6 +320,8 @@ void import_free(struct import *im)
         import_json_free(im->json);
     if (im->encoding != NULL)
         iconv_close(im->converter);
+    import_seen_free(im->seen);
+    import_totals_free(&im->totals);
     buf_free(&im->raw);
     free(im);
 }

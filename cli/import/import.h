@@ -1,4 +1,5 @@
-/* Reads keys and values from the files of other programs, piece by piece. It holds one row in memory.
+/* Reads keys and values from the files of other programs, piece by piece. It holds one row in memory, and
+ * hashes of the keys before it (seen.h).
  *
  *      bytes --iconv--> UTF-8 --+-- csv.c:  CSV and TSV -----------------------------+--> import_options.row()
  *                               '-- json.c: arrays, JSON Lines, etcd and Consul ------'
@@ -15,6 +16,9 @@ enum import_format import_detect(struct bytes head, bool is_all);
 /* Like import_detect(), for a file whose fields the user has named: lines of objects are then no dump. */
 enum import_format import_detect_named(struct bytes head, bool is_all);
 
+/* Returns what messages call a row of this format: "row", "item" or "line". */
+const char *import_unit(enum import_format format);
+
 /* The texts are borrowed until import_free(). */
 struct import_options {
     enum import_format format; /* neither IMPORT_UNKNOWN nor IMPORT_DUMP */
@@ -23,8 +27,12 @@ struct import_options {
     char separator;            /* 0: found from the header */
     bool no_header;            /* `key` and `value` are numbers of columns; NULL: 1, 2 */
     bool record; /* the value is the whole row or item, as a JSON object; `value` is not used */
-    bool text, base64; /* how keys and values are written; neither: as the format has it */
-    uint64_t skip;     /* rows up to this number are left out, even invalid ones */
+    bool text, base64;     /* how keys and values are written; neither: as the format has it */
+    bool all_rows;         /* a repeated header and a row of totals are data, and no error */
+    bool last_wins;        /* a key may have several values */
+    bool no_expiry;        /* an item with an expiry or a lease is no error */
+    size_t keys_in_memory; /* see seen.h; 0: the default */
+    uint64_t skip;         /* rows up to this number are left out, even invalid ones */
     /* Gets a row, whose bytes are borrowed. The key is not empty. */
     void (*row)(void *user, uint64_t number, struct bytes key, struct bytes value);
     /* Gets a remark for the user; each kind comes once. */

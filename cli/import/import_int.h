@@ -4,9 +4,11 @@
 #include <iconv.h>
 
 #include "import.h"
+#include "seen.h"
+#include "totals.h"
 
 enum { IMPORT_ROW_BYTES_MAX = 4 << 20 }; /* of a cell, or of an item's JSON */
-enum import_note { NOTE_TITLE, NOTE_SPACES, NOTE_CONSUL, NOTE_FLAGS, NOTE_LEASE };
+enum import_note { NOTE_TITLE, NOTE_SPACES, NOTE_CONSUL, NOTE_FLAGS };
 
 struct import {
     struct import_options options; /* `key` and `value` are never NULL */
@@ -15,7 +17,9 @@ struct import {
     unsigned noted;       /* a bit for each enum import_note */
     const char *encoding; /* NULL: not known yet, and `converter` is not open */
     iconv_t converter;
-    struct buf raw; /* bytes that are not converted yet */
+    struct buf raw;           /* bytes that are not converted yet */
+    struct import_seen *seen; /* NULL with `last_wins` */
+    struct import_totals totals;
     struct import_csv *csv;
     struct import_json *json;
 };
@@ -36,7 +40,7 @@ struct import_field {
     struct bytes bytes;
     bool is_base64;
 };
-/* Decodes, checks and delivers the current row. */
+/* Decodes, checks and delivers the current row, whose cells `totals` has got. */
 void import_row(struct import *im, struct import_field key, struct import_field value);
 
 struct bytes import_trim(struct bytes text);

@@ -54,6 +54,70 @@ TEST(import_detects_formats)
     CHECK_EQ(import_detect(BYTES(""), true), IMPORT_DUMP);
 }
 
+TEST(import_stops_at_a_repeated_header)
+{
+    READS("key,value\na,1\nkey,value\nb,2\n", "2:a=1|!3 it repeats the header:");
+    READS("key,value\na,1\n\xef\xbb\xbf\"Key\",\"Value\"\n", "2:a=1|!3 it repeats the header:");
+    READS("key,value\na,1\nkey,value\nb,2\n", "4:b=2|", .skip = 3);
+    READS("key,value\na,1\nvalue,key\n2,b\n", "!3 it repeats the header with other", .skip = 3);
+    READS("key,value\nkey,value\n", "2:key=value|", .all_rows = true);
+    READS("key,value\nkey,1\nb,value\n", "2:key=1|3:b=value|");
+    READS("id,n\nid,1\nid,n\n", "2:id={\"id\":\"id\",\"n\":\"1\"}|!3 it repeats", .key = "id",
+          .record = true);
+}
+
+TEST(import_stops_at_a_row_of_totals)
+{
+    READS("key,value\na,4.50\nb,1.25\n,\nTotal,5.75\n", "2:a=4.50|3:b=1.25|!5 it has the totals");
+    READS("key;value\na;1.004,5 $\nb;-2\nTOTAL:;1.002,50 $", "2:a=1.004,5 $|3:b=-2|!4 it has the");
+    READS("key,value\na,0.33\nb,0.33\nc,0.33\nSum,1.00", "2:a=0.33|3:b=0.33|4:c=0.33|!5 it has");
+    READS("key,value,n\na,x,1\nb,y,2\nTotal,,3\n", "2:a=x|3:b=y|!4 it has the totals");
+    READS("[{\"key\":\"a\",\"value\":1},{\"key\":\"Total\",\"value\":1}]", "1:a=1|!2 it has the");
+    READS("key,value\na,1\nb,2\nTotal,4\n", "2:a=1|3:b=2|4:Total=4|");
+    READS("key,value\na,1\nb,2\nc,3\n", "2:a=1|3:b=2|4:c=3|");
+    READS("key,value\na,1\nb,2\nTotal,3\n", "2:a=1|3:b=2|4:Total=3|", .all_rows = true);
+}
+
+TEST(import_stops_at_a_key_with_two_values)
+{
+    READS("key,value\na,1\na,1\na,2\n", "2:a=1|3:a=1|!4 its key \"a\" has another value in row 2");
+    READS("key,value\na,1\na,2\n", "2:a=1|3:a=2|", .last_wins = true);
+    READS("key,value\na,1\na,2\na,1\na,3\n", "4:a=1|!5 its key", .skip = 3);
+}
+
+static void count_row(void *count, uint64_t number, struct bytes key, struct bytes value)
+{
+    (void)number, (void)key, (void)value;
+    ++*(int *)count;
+}
+
+TEST(import_finds_a_key_with_two_values_beyond_its_memory)
+{
+    enum { ROWS = 1000 };
+    for (int twice = 0; twice < ROWS - 20; twice += 49)
+        for (int differs = 0; differs < 2; differs++) {
+            struct buf file = { 0 };
+            int count = 0;
+            for (int i = 0; i < ROWS; i++)
+                must_printf(&file, "k%d,%d\n", i, i);
+            must_printf(&file, "k%d,%d\n", twice, twice + differs);
+            struct import *im = import_new(&(struct import_options){ .format = IMPORT_CSV,
+                                                                     .no_header = true,
+                                                                     .keys_in_memory = 16,
+                                                                     .row = count_row,
+                                                                     .user = &count });
+            const struct import_error *error = import_feed(im, buf_bytes(&file), true);
+            char *want = must_format("rows %d and %d give one key", twice + 1, ROWS + 1);
+            CHECK_EQ(count, ROWS + 1);
+            CHECK_EQ(error != NULL, differs);
+            if (error != NULL)
+                CHECK_CONTAINS(error->err.msg, want);
+            free(want);
+            import_free(im);
+            buf_free(&file);
+        }
+}
+
 TEST(import_reads_tables_as_spreadsheets_save_them)
 {
     READS("key,value\na, 007 \nb,\"x,\r\n\"\"y\"\"\"\nc,", "2:a= 007 |3:b=x,\r\n\"y\"|4:c=|");
@@ -77,7 +141,8 @@ TEST(import_reads_json_lines)
     READS("{\"id\":\"cut\xff\n{\"id\":2}\n", "2:2={\"id\":2}|", .key = "id", .record = true,
           .skip = 1);
     READS("// users\n{\"id\":2}\n", "!1 JSON", .key = "id", .record = true);
-    READS("{\"id\":2,\"value\":1,\"expires_ms\":5}", "(\"expires_ms\")1:2=1|", .key = "id");
+    READS("{\"id\":2,\"value\":1,\"expires_ms\":5}", "!1 it has \"expires_ms\"", .key = "id");
+    READS("{\"id\":2,\"value\":1,\"expires_ms\":5}", "1:2=1|", .key = "id", .no_expiry = true);
     READS("{\n\"id\":2}\n", "!1 its object goes on", .key = "id", .record = true);
     READS("{\"id\":2}\n", "!1 it has no field \"value\": name the field with --value, or",
           .key = "id");
@@ -193,7 +258,10 @@ TEST(import_reads_exports_of_etcd_and_consul)
 {
     READS(
         "{\"header\":{},\"kvs\": [{\"key\":\"azE=\",\"value\":\"djE=\"},{\"key\":\"azI=\",\"lease\":7}]}",
-        "1:k1=v1|(item 2 has a)2:k2=|");
+        "1:k1=v1|!2 it has a lease");
+    READS(
+        "{\"header\":{},\"kvs\": [{\"key\":\"azE=\",\"value\":\"djE=\"},{\"key\":\"azI=\",\"lease\":7}]}",
+        "1:k1=v1|2:k2=|", .no_expiry = true);
     READS("{\"header\":{\"revision\":1}}", "");
     READS("{\"kvs\":[{\"key\":\"azE=\"},{\"key\":\"azI=\"}]}", "!0 etcd's keys have no values");
     READS("{\"kvs\":[{\"key\":\"azE=\"},{\"key\":\"azI=\",\"value\":\"djE=\"}]}", "1:k1=|2:k2=v1|");

@@ -130,12 +130,14 @@ static void read_object(struct import_json *j, const struct import_object *item)
     struct buf key_room = { 0 }, value_room = { 0 };
     if (j->source == UNDECIDED)
         decide_source(j, item);
-    if (j->source == ETCD && is_positive(item, "lease"))
-        import_note(im, NOTE_LEASE, "item %" PRIu64 " has a lease; loaded keys do not expire",
-                    im->number);
-    if (!im->options.record && is_positive(item, "expires_ms"))
-        import_note(im, NOTE_LEASE,
-                    "\"expires_ms\" counts only in a dump; loaded keys do not expire");
+    bool expires = j->source == ETCD ? is_positive(item, "lease")
+                                     : !im->options.record && is_positive(item, "expires_ms");
+    if (expires && !im->options.no_expiry)
+        import_fail(im, BAD_ROW,
+                    "it has %s, but its key would never expire: --no-expiry accepts that",
+                    j->source == ETCD ? "a lease" : "\"expires_ms\", which counts only in a dump");
+    for (size_t i = 0; i < item->count && j->source == PLAIN; i++)
+        import_totals_cell(&im->totals, item->values[i]);
     if (j->source == CONSUL && (is_positive(item, "flags") || is_positive(item, "Flags")))
         import_note(im, NOTE_FLAGS, "item %" PRIu64 " has flags; flags are not stored", im->number);
     struct import_field key = read_field(j, item, /* is_key */ true, &key_room);

@@ -341,7 +341,7 @@ kill -CONT "${cluster_pids[9]}"
 "$f" -n copy kv dump >"$tmp/dump.copy"
 # bmV3 is "new" in base64
 [ "$(grep -c '"value":"bmV3"' "$tmp/dump.copy")" = 10000 ] || failed 'late rows have replaced newer values'
-[ "$(wc -l <"$tmp/dump.copy")" = 10000 ] || failed 'the restored namespace has other rows'
+[ "$(grep -c . "$tmp/dump.copy")" = 10000 ] || failed 'the restored namespace has other rows'
 cluster_kill 9
 
 case_of 'a restore that was given up, and whose keys were deleted, is run again'

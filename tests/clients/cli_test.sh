@@ -63,13 +63,16 @@ errs 'flotilla kv get: there is no key "missing"'
 run 0 "$f" kv put k1 v2 --stamp
 stamp=$out
 [ "$stamp" -gt 0 ] || failed 'a write has a stamp'
-run 0 "$f" kv get k1 --at "$stamp"
+run 3 "$f" kv get k1 --at "$stamp"
+errs '--at-least'
+run 0 "$f" kv get k1 --at-least "$stamp"
 is v2
-run 0 "$f" kv get k1 --at "$("$f" tso -o raw)"
+run 0 "$f" kv get k1 --at-least "$("$f" tso -o raw)"
 is v2
-run 0 "$f" kv scan --from k1 --to k2 --at "$stamp" --stale 1000
-run 3 "$f" kv get k1 --at 2900-01-02T03:04:05Z
+run 0 "$f" kv scan --from k1 --to k2 --at-least "$stamp" --stale 1000
+run 3 "$f" kv get k1 --at-least 2900-01-02T03:04:05Z
 errs 'ahead of this node'
+run 2 "$f" kv get k1 --at-least now
 run 2 "$f" kv get k1 --at noon
 errs '--at must be the stamp of a write'
 run 0 "$f" kv put empty ''
@@ -166,20 +169,28 @@ errs '3000 rows in'
 run 0 "$f" kv dump --from load/ --to load0
 [ "$(wc -l <"$tmp/out")" = 3000 ] || failed 'a dump of 3000 rows'
 cp "$tmp/out" "$tmp/dump1"
+run 0 jq length <("$f" kv scan --prefix load/ -o json)
+is 3000
+run 0 wc -l <("$f" kv scan --prefix load/)
+says '3001 '
+run 0 python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' "$f" kv scan --prefix load/
+says 'there are more rows'
 run 0 "$f" kv dump --from load0 --to load/ --prefix load
 is ''
 run 3 "$f" kv dump --from load0 --to load/
 errs 'swap the keys'
 run 0 "$f" kv cas v/1 --expect 0 a
 run 0 "$f" kv cas v/1 --expect 1 b
-run 0 "$f" kv dump
+run 0 "$f" kv dump --prefix v/
+says '"version":2}'
+run 0 "$f" kv dump --raw
 cp "$tmp/out" "$tmp/raw"
 run 0 "$f" kv dump --cas --from v/ --to v0
 is '{"key":"di8x","value":"Yg==","version":2}'
 cp "$tmp/out" "$tmp/versioned"
 run 0 "$f" namespace create copy
 cat "$tmp/raw" "$tmp/versioned" | "$f" -n copy kv load - 2>/dev/null || failed 'load from a pipe'
-run 0 "$f" -n copy kv dump
+run 0 "$f" -n copy kv dump --raw
 cmp -s "$tmp/raw" "$tmp/out" || failed 'the dump of a loaded dump is different'
 run 0 "$f" -n copy kv dump --cas
 is '{"key":"di8x","value":"Yg==","version":1}'
@@ -187,7 +198,7 @@ run 1 "$f" -n copy kv load "$tmp/versioned"
 errs 'the versioned key is there already, at version 1'
 errs '1 versioned keys already existed'
 printf '{"key_text":"a","value_text":"1"}\n\n{"key_text":"a","value_text":"2"}\n{"key":"a","value":""}\n' >"$tmp/bad.jsonl"
-run 3 "$f" -n copy kv load "$tmp/bad.jsonl"
+run 3 "$f" -n copy kv load --base64 "$tmp/bad.jsonl"
 errs 'line 4 cannot be loaded: "key" is not base64'
 errs 'kv load --skip 3'
 run 0 "$f" -n copy kv get a
@@ -206,56 +217,29 @@ run 2 "$f" kv load "$tmp/nothing.jsonl"
 errs 'No such file'
 
 case_of 'load of text that is also valid base64'
-printf '{"key":"%s","value":"%s"}\n' 900150983cd24fb0d6963f7d28e17f72 abcd d41d8cd98f00b204e9800998ecf8427e none >"$tmp/sums.jsonl"
-run 0 "$f" namespace create sums
-run 0 "$f" -n sums kv load "$tmp/sums.jsonl"
-errs 'are taken as text, because the keys look like checksums'
-run 0 "$f" -n sums kv get d41d8cd98f00b204e9800998ecf8427e
-is none
-run 0 "$f" -n sums kv load --base64 "$tmp/sums.jsonl"
-run 0 "$f" -n sums kv get --base64 d41d8cd98f00b204e9800998ecf8427e
-is none
-run 2 "$f" -n sums kv load --base64 --text "$tmp/sums.jsonl"
-run 0 "$f" -n sums kv dump
-grep '"key":"d41d' "$tmp/out" >"$tmp/one-sum.jsonl"
-run 0 "$f" namespace create sum
-run 3 "$f" -n sum kv load "$tmp/one-sum.jsonl"
-errs '--text if they are text, --base64'
-run 0 "$f" -n sum kv dump
-is ''
-run 0 "$f" -n sum kv load --base64 "$tmp/one-sum.jsonl"
-"$f" -n sum kv dump >"$tmp/sum.dump" || failed 'a dump of a checksum'
-run 3 "$f" -n sum kv load "$tmp/sum.dump"
-{ echo && cat "$tmp/one-sum.jsonl"; } >"$tmp/spaced.jsonl"
-run 3 "$f" -n sum kv load "$tmp/spaced.jsonl"
+printf '{"key":"%s","value":"%s"}\n' city Oslo name Anna >"$tmp/words.jsonl"
 run 0 "$f" namespace create words
-printf '{"key": "user", "value": "name"}\n' >"$tmp/words.jsonl"
 run 3 "$f" -n words kv load "$tmp/words.jsonl"
-errs '"key" and "value" look like text, and could be base64 too; nothing was stored'
+errs '"key" and "value" could be text or base64; nothing was stored'
 errs '--text if they are text, --base64'
 run 0 "$f" -n words kv dump
 is ''
+run 2 "$f" -n words kv load --base64 --text "$tmp/words.jsonl"
 run 0 "$f" -n words kv load --text "$tmp/words.jsonl"
-run 0 "$f" -n words kv get user
-is name
+run 0 "$f" -n words kv get city
+is Oslo
 
 case_of 'load of a dump whose base64 looks like text'
 run 0 "$f" namespace create dumped
-printf '{"key":"%s","value":"%s"}\n' city Rome sort date user name >"$tmp/dumped.jsonl"
-run 0 "$f" -n dumped kv load "$tmp/dumped.jsonl"
-errs 'warning: "key" and "value" are decoded as base64'
-errs 'load the file with --text'
-run 0 "$f" -n dumped kv dump
-cmp -s "$tmp/dumped.jsonl" "$tmp/out" || failed 'a dump of words is different'
-run 0 "$f" namespace create numbers
-printf '{"key":"%s","value":"%s"}\n' A100 1990 A101 4500 B007 1250 >"$tmp/numbers.jsonl"
-run 3 "$f" -n numbers kv load "$tmp/numbers.jsonl"
-errs '--text if they are text, --base64'
-run 0 "$f" -n numbers kv load --base64 "$tmp/numbers.jsonl"
-"$f" -n numbers kv dump >"$tmp/numbers.dump" || failed 'a dump of numbers'
-run 0 "$f" -n dumped kv load "$tmp/numbers.dump"
-run 0 "$f" -n dumped kv get --base64 B007
-is 1250
+run 0 "$f" -n dumped kv load --base64 "$tmp/words.jsonl"
+"$f" -n dumped kv dump >"$tmp/words.dump" || failed 'a dump of words'
+run 0 "$f" -n words kv load --skip 2 "$tmp/words.dump"
+run 0 "$f" -n words kv get --base64 name
+is Anna
+
+case_of 'a dump that has failed does not load as a whole one'
+run 3 "$f" -n words kv load <(cat "$tmp/words.dump" - <<<'{"incomplete":true}')
+errs 'line 4 cannot be loaded: the dump ends here because it failed'
 
 case_of 'load of files with a byte order mark, CRLF, UTF-16 or long lines'
 printf '\xef\xbb\xbf{"key_text":"bom","value_text":"1"}\r\n\r\n{"key_text":"crlf","value_text":"2"}\r\n' >"$tmp/bom.jsonl"
@@ -264,7 +248,7 @@ run 0 "$f" kv get bom
 is 1
 run 0 "$f" kv get crlf
 is 2
-iconv -f UTF-8 -t UTF-16 "$tmp/sums.jsonl" >"$tmp/utf16.jsonl"
+iconv -f UTF-8 -t UTF-16 "$tmp/words.jsonl" >"$tmp/utf16.jsonl"
 run 3 "$f" kv load "$tmp/utf16.jsonl"
 errs 'line 1 cannot be loaded: the text is UTF-16; save it as UTF-8'
 printf '{"key_text":"a","value_text":"1"}\r{"key_text":"b","value_text":"2"}\r' >"$tmp/cr.jsonl"

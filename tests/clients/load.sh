@@ -32,6 +32,19 @@ is 4
 run 2 "$f" kv load --no-header "$tmp/early"
 errs 'do not apply to a dump'
 
+case_of 'a repeated header, a key with two values and totals each stop the load, with a way on'
+printf 'sku,price\nA,4.50\nsku,price\nA,1.25\nTotal,5.75\n' >"$tmp/joined"
+run 3 "$f" kv load --key sku --value price "$tmp/joined"
+errs 'row 3 cannot be loaded: it repeats the header'
+run 3 sh -c "'$f' $(sed -n 's/.*without that row: flotilla//p' "$tmp/err")"
+errs 'row 4 cannot be loaded: its key "A" has another value in row 2'
+run 3 "$f" kv load --key sku --value price --skip 3 --last-wins "$tmp/joined"
+errs 'row 5 cannot be loaded: it has the totals'
+run 0 sh -c "'$f' $(sed -n 's/.*without that row: flotilla//p' "$tmp/err")"
+run 0 "$f" kv get A
+is 1.25
+for key in sku Total; do run 1 "$f" kv get $key; done
+
 case_of 'JSON Lines, and whole records'
 printf '{"count":1, "id":"u1"}\n{"id":\n\n{"id":7,"a":[1.10]}\n' >"$tmp/lines"
 run 3 "$f" kv load "$tmp/lines" --format dump

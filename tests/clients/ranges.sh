@@ -36,6 +36,14 @@ done
 case_of 'versioned keys, and mistakes'
 mode='hash'
 for key in a/1 a/2 b; do run 0 kv cas $key --expect 0 v; done
+for key in a/raw c/1; do run 0 kv put $key v; done
+run 0 kv cas c/1 --expect 0 v
+run 3 kv delete --prefix a/
+errs 'the range has versioned keys, so nothing was deleted'
+run 0 kv delete --raw --prefix a/ -o raw
+is 1
+run 0 kv delete --raw --cas --prefix c/ -o raw
+is 2
 run 0 kv delete --cas --prefix a/ -o json
 says '"deleted": 2'
 run 0 kv scan --cas --reverse --keys-only -o json

@@ -72,11 +72,22 @@ done
 run 3 "$f" kv get k --at now
 errs '--mode txn'
 
-case_of 'without a history a stamp is a lower bound'
+case_of 'without a history a stamp can only be a lower bound'
 run 0 "$f" -n plain kv put k v
-run 0 "$f" -n plain kv get k --at "$first"
+run 3 "$f" -n plain kv get k --at "$first"
+run 3 "$f" -n plain kv scan --at "$first"
+run 0 "$f" -n plain kv get k --at-least "$first"
 is v
-errs 'later writes'
+
+case_of 'a dump is of one moment'
+run 0 "$f" namespace create moment --mode txn --history 10m
+run 0 "$f" -n moment kv load <(printf "{\"key_text\":\"k%d\",\"value_text\":\"%01000d\"}\n" {10000..29999})
+for option in '' --no-snapshot; do # the full pipe holds up the dump until the last key is written
+    "$f" -n moment kv dump ${option:+"$option"} | { read -r && "$f" -n moment kv put z v && wc -l; } >>"$tmp/counts"
+    run 0 "$f" -n moment kv delete z
+done
+run 0 xargs -a "$tmp/counts"
+is '9999 10000'
 
 case_of 'the console and LuaJIT'
 program="local old, rows = db:snapshot { at = db:history('ada')[2].stamp }, {}

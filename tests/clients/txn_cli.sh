@@ -74,10 +74,9 @@ run 0 app kv expire a/stays --never
 
 case_of 'a dump keeps expiry'
 until_does "$f" namespace create copy --mode txn
-run 0 app kv dump --prefix a/
-errs '--expiry keeps their expiry'
-[[ $out != *expires_ms* ]] || failed 'a plain dump must stay as release 0.3 writes it'
-app kv dump --expiry --prefix a/ >"$tmp/dump"
+run 0 app kv dump --no-expiry --prefix a/
+[[ $out != *expires_ms* ]] || failed 'a dump with --no-expiry has one'
+app kv dump --prefix a/ >"$tmp/dump"
 echo '{"key_text":"a/past","value_text":"","expires_ms":1}' >>"$tmp/dump"
 run 0 "$f" -n copy kv load "$tmp/dump"
 errs '1 rows had expired'
@@ -87,8 +86,9 @@ lives never a/stays -n copy
 run 1 "$f" -n copy kv get a/past
 run 1 "$f" -n copy kv load --cas "$tmp/dump"
 errs '4 versioned keys already existed'
-run 0 "$f" kv load "$tmp/dump"
-errs 'become permanent'
+run 3 "$f" kv load "$tmp/dump"
+errs 'its key expires, which needs a namespace of the mode txn'
+run 0 "$f" kv load --no-expiry "$tmp/dump"
 # of rows with the same key the last one wins, with or without an expiry
 for ((i = 0; i < 1200; i++)); do
     printf '{"key_text":"k%d","value_text":"%d"' $((i % 601)) $i
@@ -100,6 +100,34 @@ is '[601,599,401]'
 echo '{"key_text":"far","value_text":"","expires_ms":9000000000000000}' >"$tmp/far"
 run 3 "$f" -n copy kv load "$tmp/far"
 errs 'ten years'
+
+case_of 'a load does not bypass the indexes of a table'
+mkdir -p "$tmp/crm/procedures"
+echo "return require('flotilla.tables').define { notes = { key = { 'id' }, fields = { id = 'string' } },
+  users = { key = { 'name' }, fields = { name = 'string', email = 'string' }, indexes = { by_email = { 'email', unique = true } } } }" \
+    >"$tmp/crm/tables.lua"
+echo "return function(tx, name, email) require('tables').users:insert(tx, { name = name, email = email })
+  require('tables').notes:put(tx, { id = name }) end" >"$tmp/crm/procedures/add.lua"
+until_does "$f" app push -n crm "$tmp/crm"
+until_does "$f" call -n crm add ada ada@example.org
+"$f" kv dump -n crm >"$tmp/whole"
+"$f" kv dump -n crm --parts --prefix "('users')" >"$tmp/users"
+run 0 "$f" kv delete -n crm --parts --prefix "('users')"
+run 0 "$f" kv delete -n crm --parts --prefix "('users.by_email')"
+run 3 "$f" kv load -n crm "$tmp/users"
+errs 'it belongs to the table "users"'
+run 0 "$f" kv load -n crm <("$f" kv dump -n crm --parts --prefix "('notes')")
+errs '1 rows in'
+run 0 "$f" kv load -n crm --bypass-indexes "$tmp/users"
+run 1 "$f" app indexes -n crm
+run 0 "$f" app indexes -n crm --rebuild
+until_does "$f" app indexes -n crm
+run 3 "$f" call -n crm add eve ada@example.org && errs 'must be unique'
+until_does "$f" namespace create crm-copy --mode txn
+run 0 "$f" kv load -n crm-copy "$tmp/whole"
+until_does "$f" app push -n crm-copy "$tmp/crm"
+until_does "$f" app indexes -n crm-copy
+run 3 "$f" call -n crm-copy add eve ada@example.org && errs 'must be unique'
 
 case_of 'a lock has one holder, with a growing token'
 holders=()

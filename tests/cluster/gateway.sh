@@ -40,7 +40,7 @@ run 0 "$f" kv cas counter --expect 0 one
 run 1 "$f" kv cas counter --expect 0 two
 for ((i = 1000; i < 4000; i++)); do printf '{"key_text":"r%d","value_text":"%d"}\n' $i $((i * i)); done >"$tmp/rows"
 run 0 "$f" kv load "$tmp/rows"
-run 0 "$f" kv dump
+run 0 "$f" kv dump --raw
 checks=$((checks + 1))
 [ "$(wc -l <"$tmp/out")" = 3009 ] || failed "$(wc -l <"$tmp/out") rows of 3009"
 run 0 "$f" tso --count 3

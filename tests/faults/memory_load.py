@@ -89,7 +89,7 @@ LOADS: dict[str, tuple[int, Callable[[int], object]]] = {
     'puts': (8, put),
     'watches': (32, watch),
     'HTTP scans': (16, lambda i: http('/v1/keys?namespace=pages&prefix=')),
-    'scans': (4, lambda i: command('kv', 'scan', '-n', 'pages', '-o', 'raw')),
+    'scans': (4, lambda i: command('kv', 'scan', '-n', 'pages', '--limit', '100', '-o', 'raw')),
     'backup': (1, lambda i: command('backup', 'create', '-')),
     'copies': (1, copied),
     'small reads': (1, lambda i: command('kv', 'get', 'small')),

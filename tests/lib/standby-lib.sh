@@ -38,7 +38,6 @@ dump() {
         echo "namespace $name"
         "$f" "$@" kv dump -n "$name"
     done
-    "$f" "$@" kv dump --cas
 }
 
 # lose_changes: makes a gap, after all that a standby can have read, and a backup beyond it
