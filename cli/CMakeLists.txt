@@ -13,7 +13,7 @@ add_layer(cli USES base import eventual txn assert backup recover env uv fields 
   TESTS abbreviations_test.c backup/backup_create_test.c backup/restore_rows_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 target_include_directories(cli_backup_restore_rows_test PRIVATE ${PROJECT_SOURCE_DIR}/client/testing)
-embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua dispatch.lua run.lua preview.lua comparison.lua forecast.lua forecast_text.lua latencies.lua limited.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua
+embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua dispatch.lua run.lua preview.lua comparison.lua forecast.lua forecast_text.lua latencies.lua limited.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua placement_wait.lua
   app_tables.lua app_timers.lua switchover.lua redis_client.lua redis_import.lua redis_types.lua
   redis_backlog.lua redis_cache.lua redis_compare.lua redis_copy.lua redis_diff.lua redis_diff_stream.lua redis_follow.lua
   redis_libraries.lua redis_names.lua redis_run.lua redis_servers.lua redis_source.lua redis_surplus.lua redis_tasks.lua

@@ -5,6 +5,7 @@ local guard_report = require 'lib.guards.report'
 local history = require 'history'
 local param_labels = require 'param_labels'
 local parse_value = require 'param_value'
+local placement_wait = require 'placement_wait'
 local revisions = require 'lib.revisions'
 
 local changes = {}
@@ -136,6 +137,7 @@ end
 local function commit(given, verb, arguments, is_waived)
   ask_consent(given, verb, arguments)
   local known, ends_trial = find_failures(), verb ~= 'policy.rollback' and not given.trial and find_trial(cli.ask)
+  local stuck = placement_wait.find_stuck()
   local number, result = history.commit(POLICY, verb, arguments)
   if ends_trial then cli.warn('this has ended the trial of revision %d: no guard will undo that change', number - 1) end
   for _, id in ipairs(result.too_old) do cli.warn('gateway %s runs an earlier version, and loads it when you upgrade it', id) end
@@ -146,6 +148,7 @@ local function commit(given, verb, arguments, is_waived)
     cli.fail(cli.NO, 'revision %d is saved, but its plans fail: correct it, or undo it with `flotilla policy rollback`', number)
   end
   announce_trial(given, number)
+  placement_wait.for_empty_scopes(number, stuck)
 end
 
 --- Ends the command if --strict or --strict-guards does not accept what the guards have found.

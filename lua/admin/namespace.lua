@@ -60,6 +60,7 @@ local function alter(is_dry_run)
 end
 
 local POLL_MS, POLLS_MAX = 250, 480 -- without progress
+local PLACED_VERSION = 8
 
 --- Returns why hard rules cannot hold now. A namespace that is created later is not the cause of that.
 ---@param cli kv.Cli
@@ -70,31 +71,59 @@ local function known_problems(cli)
   return known
 end
 
---- Waits until the regions of a new namespace are on the stores that the hard rules allow. Fails if they cannot be.
+--- Waits until a new namespace takes writes, or cannot. Returns why it cannot.
+---@param cli kv.Cli
+---@param id integer
+---@return string?
+local function wait_for_admission(cli, id)
+  local fewest, polls = math.huge, 0
+  while true do
+    local all, own = cli.ask 'namespace.waiting' or {}, nil -- an earlier PD leader makes none wait
+    for _, ns in ipairs(all) do own = ns.id == id and ns or own end
+    if #all < fewest then fewest, polls = #all, 0 end
+    if not own or own.is_stuck or polls == POLLS_MAX then return own and own.reason end
+    cli.sleep(POLL_MS, 'waiting: ' .. own.reason)
+    polls = polls + 1
+  end
+end
+
+--- Waits until the regions of a new namespace are on the stores that the hard rules allow. Returns why they cannot be.
 ---@param cli kv.Cli
 ---@param id integer
 ---@param known table<string, true>  known_problems() before it was created
+---@return string?
 local function wait_for_rules(cli, id, known)
-  local fewest, polls = math.huge, 0
+  local fewest, polls, obstacle = math.huge, 0, wait_for_admission(cli, id)
+  local harm = obstacle and 'takes no writes, because its keys could reach stores that a rule forbids' or 'breaks a rule'
   local pending = cli.call('policy.pending', { namespace = id, problems = true })
-  while pending.waits_for do
+  while pending.waits_for and not obstacle do
     if (pending.regions or math.huge) < fewest then fewest, polls = pending.regions, 0 end
-    if polls == POLLS_MAX then
-      cli.fail(cli.NO, 'the namespace was created, but its keys could reach stores that a rule forbids: waited in vain for %s. '
-        .. 'See flotilla policy rules', pending.waits_for)
-    end
+    if polls == POLLS_MAX then return ('the command waited in vain for %s. See flotilla policy rules'):format(pending.waits_for) end
     cli.sleep(POLL_MS, 'waiting for ' .. pending.waits_for)
     pending, polls = cli.call('policy.pending', { namespace = id, problems = true }), polls + 1
   end
   for _, problem in ipairs(pending.problems or {}) do
     if not known[problem.text] then
-      if problem.is_broken then
-        cli.fail(cli.NO, 'the namespace was created, but its keys could reach stores that a rule forbids: %s', problem.text)
-      end
+      if problem.is_broken then return ('%s: %s'):format(harm, problem.text) end
       cli.warn('%s', problem.text)
     end
   end
+  if obstacle then return ('%s: %s'):format(harm, obstacle) end
   if pending.warning then cli.warn('%s', pending.warning) end
+end
+
+--- Returns the function to call with the id of the new namespace. Until an upgrade is finalized, stores may run a program
+--- that makes no write wait. The command then waits even without --wait, but does not fail.
+---@param cli kv.Cli
+---@param given table
+---@return fun(id: integer)
+local function waiter(cli, given)
+  local is_early = not given.wait and ((cli.ask 'status' or {}).cluster_version or PLACED_VERSION) < PLACED_VERSION
+  local known = (given.wait or is_early and (cli.ask 'policy.rules' or {})[1]) and known_problems(cli)
+  return function(id)
+    local why = known and wait_for_rules(cli, id, known)
+    if why then cli.fail(given.wait and cli.NO or cli.OK, 'the namespace was created, but %s', why) end
+  end
 end
 
 --- Runs `namespace create`.
@@ -115,10 +144,10 @@ local function create(cli, given)
   if given.history and not is_txn then cli.usage '--history requires --mode txn' end
   if is_txn then mode = txn_mode(cli, given) end
   if has_buckets then mode = ('%s:%s%s'):format(mode, given.buckets or '64', SLOTS[given.slots] or '') end
-  local known = given.wait and known_problems(cli)
+  local wait = waiter(cli, given)
   if not file and not given.replicas then
     local id = cli.create_namespace(given.name, mode)
-    if known then wait_for_rules(cli, id, known) end
+    wait(id)
     local history_s = is_txn and tonumber(mode:match '^%a+:%d+%+(%d+)$') or nil
     return cli.show(cli.record('id name mode history_s', { id = id, name = given.name, mode = mode:match '^[^+]*', history_s = history_s }))
   end
@@ -127,7 +156,7 @@ local function create(cli, given)
   -- The node would take an empty text for "no function", and a function cannot be added to the namespace later.
   if arguments[kind] == '' then cli.usage('%s is empty: it must return the %s function', file, kind) end
   local created = cli.call('namespace.create', arguments)
-  if known then wait_for_rules(cli, created.id, known) end
+  wait(created.id)
   cli.show(created)
 end
 
@@ -204,7 +233,7 @@ return {
       summary = 'create a namespace', run = create,
       detail = [[
 NAME has 1 to 64 of the characters a-z 0-9 _ -. Namespaces do not see each other's keys. A cluster has at most 1,000.
-The command exits with 1 if the name is taken.
+The command exits with 1 if the name is taken. Under a hard rule, the first writes wait for some seconds.
 ]],
       options = {
         { name = 'mode', argument = 'MODE',
@@ -228,7 +257,7 @@ The command exits with 1 if the name is taken.
           doc = 'hash and assertion modes: a Lua file whose function returns the value to shard by (default: the key or subject)' },
         { name = 'replicas', argument = 'N',
           doc = 'how many stores have a copy of each key: 1 to 9 (default: repair.replicas of the config, 3)' },
-        { name = 'wait', doc = 'return only when the hard rules hold for it, so that no key reaches a store that they forbid' },
+        { name = 'wait', doc = 'return only when the hard rules hold for it, and exit with 1 if they cannot' },
       },
       examples = {
         'flotilla namespace create orders',
@@ -281,6 +310,29 @@ it end too. Only a backup brings it back. The name can be used again when every 
 ]],
       examples = { 'flotilla namespace drop orders', 'flotilla namespace drop test-17 --yes' },
     },
+  },
+  {
+    name = 'namespace.waiting', doc = 'The new namespaces that take no writes yet, because of a hard rule.',
+    command = {
+      summary = 'list the new namespaces that take no writes yet, and say why', columns = 'id name is_stuck reason',
+      detail = [[
+A new namespace takes writes once no store that a hard rule forbids has a replica of it. That usually takes seconds,
+and clients wait. If it is stuck, writes fail until you do what the reason says.
+]],
+    },
+  },
+  {
+    name = 'namespace.admit', doc = 'Lets a new namespace take writes, although a forbidden store has a replica of it.',
+    example = 'namespace.admit name=tenant-a', args = { name },
+    command = {
+      arguments = 'NAME', summary = 'let a waiting namespace take writes, against its hard rules',
+      detail = 'For emergencies: its rows then reach the forbidden stores, and stay there until their replicas can move.\n',
+      examples = { 'flotilla namespace admit tenant-a' },
+    },
+  },
+  {
+    name = 'namespace.misplaced', doc = 'Says whether a store that a hard rule forbids has a replica of a namespace.',
+    args = { name }, command = false,
   },
   {
     name = 'assertion.reindex', doc = 'Rebuilds the index for one page of assertions.', example = 'assertion.reindex namespace=facts',

@@ -16,7 +16,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           commands/admin.c commands/capture.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
           commands/script_api.c commands/requests.c commands/store_commands.c commands/table.c commands/policy_view.c
-          commands/cluster_write_stop.c commands/cluster_limit.c commands/policy_commands.c commands/region_check.c commands/change_checks.c
+          commands/cluster_admissions.c commands/cluster_write_stop.c commands/cluster_limit.c commands/policy_commands.c commands/region_check.c commands/change_checks.c
           dispatcher/dispatcher.c
           drop/drop.c drop/purge.c
           eventual/eventual.c eventual/function.c eventual/leader_merge.c eventual/merge.c

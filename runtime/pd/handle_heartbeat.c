@@ -244,6 +244,8 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
         &pd->stores, env_now(pd->env),
         pd_rules_longest_wait_ms(pd->rules.table, pd->config.repair.down_ms));
     pd_version_update(pd);
+    if (pd->rules.table == NULL) /* the first rules may be about to come */
+        pd_admissions_update(pd);
     /* A gateway has no regions to report. Its id is not marked as used: a compromised gateway could claim the greatest
      * possible id, and so leave no ids to allocate. */
     if (!heartbeat.store.gateway) {

@@ -133,7 +133,7 @@ unsigned pd_default_replicas(const struct pd *pd);
 /* Makes the next plan put the rules of this node in force, although other stores have different ones. Errors: those of
  * pd_check_version(). */
 MUST_USE err_t pd_adopt_rules(struct pd *pd, struct err *e);
-/* Called when a namespace was created. If a rule has a pattern, the next plan follows at once, and covers it. */
+/* Called when a namespace was created. If a rule may name it, the next plan follows at once, and covers it. */
 void pd_note_new_namespace(struct pd *pd);
 /* Lets policies move a region again that an administrator has placed. The change is durable after pd_wait().
  * ERR_NOT_LEADER, ERR_REGION_NOT_FOUND. */

@@ -4,6 +4,7 @@
 #include "base/hlc.h"
 #include "catalog/catalog.h"
 #include "catalog/journal.h"
+#include "pd/admissions.h"
 #include "pd/damping.h"
 #include "pd/directives.h"
 #include "pd/ids.h"
@@ -189,6 +190,7 @@ struct pd {
     struct pd_shares shares;
     struct pd_replicas replicas;
     struct pd_rules_state rules;
+    struct pd_admissions admissions;
     struct pd_revisions revisions;
     struct pd_guards guards;
     struct pd_apps apps;
@@ -374,6 +376,20 @@ void pd_enforce_describe_unmet(const struct pd *pd, const struct pd_rule *rule, 
 struct pd_rules_tally *pd_enforce_new_tally(const struct pd_view *view);
 void pd_enforce_tally(struct pd_rules_tally *tally, const struct pd_view *view);
 void pd_enforce_drop_tally(struct pd_rules_tally **tally); /* frees it, and sets it to NULL */
+
+/* forbidden.c: returns true if a rule of the table, which may be NULL, says which stores may have rows. */
+bool pd_forbidden_has_rule(const struct pd_rules *t);
+/* Checks that a region in the rule's scope has and gets replicas only on stores that may have its rows.
+ * ERR_SERVER_IS_BUSY: a replica has yet to move. ERR_FAILED_PRECONDITION: it cannot. `e` may be NULL. */
+MUST_USE err_t pd_forbidden_check(const struct pd_rules *t, const struct pd_rule *rule,
+                                  const struct pd_region_view *region, struct err *e);
+/* The same for all regions and rules of the keys [from, to); there must be a table. An error replaces `worst` if it is
+ * worse. Replicas that cannot move count only `with_obstacles`. */
+void pd_forbidden_in_range(struct pd *pd, struct bytes from, struct bytes to, bool with_obstacles,
+                           struct err *worst);
+
+/* admissions.c: admits the new namespaces that no forbidden store has. */
+void pd_admissions_update(struct pd *pd);
 
 /* damping.c: returns true if the replica or the leader on store `from` cannot stay there. */
 bool pd_is_urgent(const struct pd *pd, const struct pd_region *r, uint64_t from);

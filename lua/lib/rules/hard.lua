@@ -65,6 +65,7 @@ local PEERS_MAX = 9
 ---@field rules kv.TableRule[]
 ---@field places? string  for each segment a byte: the most voters that usable stores can hold for it, if that is too few
 ---@field namespaces integer  the greatest id of the namespaces that it was made for
+---@field patterns? string[]  a new namespace that fits one may be in a rule that forbids stores, so it waits for the next table
 ---@field followers? integer[]  the ids of the namespaces whose keys are placed like other keys (lib/rules/records.lua)
 ---@field version? integer  of the cluster, if it needs more than 3
 ---@field max_down_ms? integer  the greatest of the rules: for so long the PD leader saves a store's silence for the next one
@@ -476,6 +477,20 @@ local function read_labels(rule, stores)
   end
 end
 
+--- Returns `patterns` of a table. Those of `except` count too: they may free a namespace from a rule that it cannot keep.
+---@param rows kv.TableRule[]
+---@return string[]?
+local function patterns_of(rows)
+  local list, has = {}, {}
+  local function add(text) list[#list + 1], has[text] = not has[text] and text or nil, true end
+  for _, row in ipairs(rows) do
+    for _, name in ipairs(row.names or {}) do add(name) end
+    for _, item in ipairs(row.voter and row.learner and row.family and row.family.items or {}) do add(item.namespace) end
+  end
+  for _, name in ipairs(list[1] and { 'restoring-*', unpack(records.NAMES) } or {}) do add(name) end
+  return list[1] and list
+end
+
 --- Runs the hard hooks of all rules on all stores.
 ---@param rules kv.CheckedRule[]
 ---@param digest kv.U64
@@ -523,6 +538,7 @@ function hard.tabulate(rules, digest, stores, namespaces)
     if rule.given.max_down_ms then saved.max_down_ms = math.max(rule.given.max_down_ms --[[@as number]], saved.max_down_ms or 0) end
     read_labels(rule, stores)
   end
+  saved.patterns = patterns_of(saved.rules)
   saved.usable = saved.version and table.concat(usable)
   local function check(segment, replicas, note) check_segment(saved, segment, stores, replicas, note) end
   local segments = rows:set_failing_apart(saved, check)

@@ -15,12 +15,14 @@ local HTTP, JOURNAL = 'http-idempotency-records', 'flotilla-standby'
 local FOLLOWED_PIECES_MAX = 1000 -- in the scopes of all rules: each costs regions, and room in the table
 local ALL = { '', ranges.END }
 
+records.NAMES = { HTTP, JOURNAL }
+
 --- Returns the ids of the namespaces with records; nil if there are none.
 ---@param namespaces table<string, kv.Namespace>
 ---@return integer[]?
 function records.homes(namespaces)
   local ids = {}
-  for _, name in ipairs { HTTP, JOURNAL } do ids[#ids + 1] = namespaces[name] and namespaces[name].id end
+  for _, name in ipairs(records.NAMES) do ids[#ids + 1] = namespaces[name] and namespaces[name].id end
   return ids[1] and ids
 end
 

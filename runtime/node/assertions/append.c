@@ -105,8 +105,13 @@ static err_t read_request(struct append *op, struct bytes body, struct err *e)
 
 /* ---- The response ------------------------------------------------------------------------- */
 
-static const char *error_text(const struct node *n, err_t rc)
+static const char *error_text(const struct fan_out *s, err_t rc)
 {
+    const struct node *n = s->node;
+    if (rc == ERR_FAILED_PRECONDITION &&
+        pd_admissions_check(&node_pd_client_metadata(n->pd_client)->admissions, s->ns, NULL) !=
+            ERR_OK)
+        return "this new namespace takes no writes: see flotilla namespace waiting";
     switch (rc) {
     case ERR_FAILED_PRECONDITION:
         return node_write_stop_stamp(n) != 0
@@ -136,7 +141,7 @@ static void put_result(struct buf *out, const struct fan_out *s, const struct ap
                        err_t rc, struct buf *scratch)
 {
     const char *text =
-        item->fault != ASSERTION_NONE ? assertion_fault_text(item->fault) : error_text(s->node, rc);
+        item->fault != ASSERTION_NONE ? assertion_fault_text(item->fault) : error_text(s, rc);
     buf_clear(scratch);
     node_put_status(scratch, PB_ASSERTION_RESULT_STATUS, rc,
                     rc == ERR_OK ? (struct bytes){ 0 } : BYTES(text), assertions_backoff_ms(rc));
@@ -179,7 +184,7 @@ static void send_response(struct fan_out *s)
     struct buf reply = { 0 }, scratch = { 0 };
     err_t rc = status_of(s);
     node_put_status(&reply, PB_APPEND_ASSERTION_RESPONSE_STATUS, rc,
-                    rc == ERR_OK ? (struct bytes){ 0 } : BYTES(error_text(s->node, rc)),
+                    rc == ERR_OK ? (struct bytes){ 0 } : BYTES(error_text(s, rc)),
                     assertions_backoff_ms(rc));
     for (uint32_t i = 0; i < s->count; i++)
         put_result(&reply, s, &op->items[i], result_of(s, i), &scratch);

@@ -856,7 +856,7 @@ err_t node_pd_client_open(struct node *n, struct node_pd_client **ret, struct er
     a->timer.fire = heartbeat_if_due;
     a->min_version = storage_ident(n->store)->min_version;
     use_version(a);
-    a->operators = (struct node_operators){ .regions = n->regions, .log = n->log };
+    a->operators = (struct node_operators){ .node = n, .regions = n->regions, .log = n->log };
     node_reports_init(&a->reports, env_random_u64(n->env));
     *ret = a;
     err_t rc = env_lane_open(n->env, ENV_LANE_BULK, "node-files", &a->lane, e);

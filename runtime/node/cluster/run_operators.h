@@ -8,7 +8,10 @@
 
 enum { NODE_OPERATORS_KEPT = 256, NODE_OPERATORS_REFUSED = 32 };
 
+struct node;
+
 struct node_operators {
+    const struct node *node; /* may be NULL */
     struct region_store *regions;
     struct logger *log;
     /* from the last response of the PD leader (pd/version.h); 0: the PD leader is of the first release */

@@ -10,6 +10,8 @@
 #include "standby.h"
 #include "txn/step.h"
 
+enum { ADMISSION_BACKOFF_MS = 50 };
+
 uint64_t node_write_stop_stamp(const struct node *n)
 {
     return pd_paused_find(&node_pd_client_metadata(n->pd_client)->paused, PD_PAUSED_WRITES)
@@ -80,16 +82,41 @@ static bool passes(const struct node *n, const struct command *c)
     }
 }
 
+static const struct pd_admissions *admissions_of(const struct node *n)
+{
+    return &node_pd_client_metadata(n->pd_client)->admissions;
+}
+
+err_t node_write_stop_check_namespace(const struct node *n, uint32_t ns, struct region_write *w)
+{
+    err_t rc = pd_admissions_check(admissions_of(n), ns, &w->error);
+    if (rc == ERR_SERVER_IS_BUSY)
+        w->backoff_ms = ADMISSION_BACKOFF_MS;
+    return rc;
+}
+
 static bool is_closed(void *node)
 {
-    return node_write_stop_check(node, NULL) != ERR_OK;
+    return node_write_stop_check(node, NULL) != ERR_OK || admissions_of(node)->newest != 0;
+}
+
+/* Returns true if the command would put a key of its namespace into the log. */
+static bool has_key(const struct node *n, const struct command *c)
+{
+    return c->kind != COMMAND_NAMESPACE && c->kind != COMMAND_RENAME && c->kind != COMMAND_DROP &&
+           c->kind != COMMAND_HISTORY && !passes(n, c);
 }
 
 static err_t check_write(void *node, struct region_write *w)
 {
-    for (uint32_t i = 0; i < w->count; i++)
-        if (!passes(node, &w->commands[i]))
+    bool is_stopped = node_write_stop_check(node, NULL) != ERR_OK;
+    for (const struct command *c = w->commands; c < w->commands + w->count; c++) {
+        if (is_stopped && !passes(node, c))
             return node_write_stop_check(node, &w->error);
+        if (pd_admissions_check(admissions_of(node), c->namespace_id, NULL) != ERR_OK &&
+            has_key(node, c))
+            return node_write_stop_check_namespace(node, c->namespace_id, w);
+    }
     return ERR_OK;
 }
 

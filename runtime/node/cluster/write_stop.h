@@ -1,4 +1,4 @@
-/* What a store refuses while the cluster's writes are stopped (pd/paused.h).
+/* What a store refuses while the cluster's writes are stopped (pd/paused.h), or a new namespace waits (pd/admissions.h).
  *
  *   writes of clients, timers and restores --> the regions' gate (region/gate.h) --> refused
  *   the end of locks, pending eventual writes, the PD's rows, what reads must log --> the log
@@ -11,6 +11,7 @@
 #include "pd/paused.h"
 
 struct node;
+struct region_write;
 struct value;
 
 /* Gives the node's regions their gate. Call it before the loop runs. */
@@ -20,5 +21,8 @@ uint64_t node_write_stop_stamp(const struct node *n);
 /* ERR_FAILED_PRECONDITION: writes are stopped. ERR_SERVER_IS_BUSY: the store has lost its file STORES, and does not
  * know yet whether they are; or the cluster is new (founding.h). */
 MUST_USE err_t node_write_stop_check(const struct node *n, struct err *e);
+/* Checks that a namespace is admitted. Errors as of pd_admissions_check(); they set `error` and `backoff_ms` of `w`. */
+MUST_USE err_t node_write_stop_check_namespace(const struct node *n, uint32_t ns,
+                                               struct region_write *w);
 /* Adds the time of a stop to a status, as `writes_stopped`, unless `stamp` is 0. */
 void node_write_stop_describe(uint64_t stamp, struct value *status);

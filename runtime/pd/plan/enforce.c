@@ -232,7 +232,12 @@ err_t pd_adopt_rules(struct pd *pd, struct err *e)
 
 void pd_note_new_namespace(struct pd *pd)
 {
-    const struct pd_rules *t = pd_is_leader(pd) ? pd->rules.table : NULL;
+    if (!pd_is_leader(pd))
+        return;
+    const struct pd_rules *t = pd->rules.table;
+    pd_admissions_update(pd);
+    if (pd->admissions.count > 0)
+        pd_schedule_plan(pd);
     for (size_t i = 0; t != NULL && i < t->count; i++)
         if (value_get(t->items[i].fields, "family") != NULL)
             pd_schedule_plan(pd);
@@ -418,6 +423,11 @@ struct pd_rules_tally {
         uint64_t example;      /* the first one that breaks the rule */
         uint32_t member;       /* the namespace in which that begins; 0 if it straddles a scope */
         enum pd_loss survives;
+        /* Regions with a replica on a store that may have no rows; those of them that are known to have rows; and the
+         * first empty one whose replica cannot move. */
+        size_t misplaced, with_rows;
+        uint64_t stuck;
+        uint32_t member_with_rows; /* the namespace in which the first one with rows begins */
     } rules[];
 };
 
@@ -441,6 +451,20 @@ void pd_enforce_drop_tally(struct pd_rules_tally **tally)
     *tally = NULL;
 }
 
+static void tally_misplaced(struct rule_tally *tally, const struct pd_rules *t,
+                            const struct pd_rule *rule, const struct pd_region_view *r)
+{
+    err_t rc = pd_forbidden_check(t, rule, r, NULL);
+    bool is_known = r->measured && !r->straddles;
+    tally->misplaced += rc != ERR_OK;
+    if (rc != ERR_OK && is_known && r->approx_keys > 0) {
+        if (tally->with_rows++ == 0 && r->start_key.len >= 4)
+            tally->member_with_rows = load_u32_be(r->start_key.data);
+    } else if (rc == ERR_FAILED_PRECONDITION && is_known && tally->stuck == 0) {
+        tally->stuck = r->id;
+    }
+}
+
 /* `losses`: what each region survives. */
 static void tally_rule(struct rule_tally *tally, const struct pd_view *view, const uint8_t *losses,
                        const struct pd_rule *rule)
@@ -455,6 +479,7 @@ static void tally_rule(struct rule_tally *tally, const struct pd_view *view, con
         if (!is_in_scope(t, rule, r))
             continue;
         tally->survives = losses[i] < tally->survives ? losses[i] : tally->survives;
+        tally_misplaced(tally, t, rule, r);
         if (pd_rules_are_kept(t, rule, r))
             continue;
         tally->forced += r->forced;
@@ -483,6 +508,23 @@ void pd_enforce_describe_unmet(const struct pd *pd, const struct pd_rule *rule, 
     for (size_t i = 0; all->kind == VALUE_MAP && i < all->count; i++)
         if (bytes_equal(buf_bytes(&all->keys[i]), name))
             value_put_copy(value_set(ret, "unmet"), &all->items[i]);
+}
+
+static void describe_misplaced(const struct pd *pd, const struct pd_view *view,
+                               const struct pd_rule *rule, const struct rule_tally *tally,
+                               struct value *ret)
+{
+    const struct pd_region *stuck = pd_regions_find(&pd->regions, tally->stuck);
+    struct err e = { 0 };
+    value_set_number(ret, "misplaced", (double)tally->misplaced);
+    value_set_number(ret, "misplaced_with_rows", (double)tally->with_rows);
+    for (size_t i = 0; tally->with_rows > 0 && i < view->namespace_count; i++)
+        if (view->namespaces[i].id == tally->member_with_rows)
+            value_set_text(ret, "rows_in", view->namespaces[i].name);
+    const struct pd_region_view r =
+        stuck != NULL ? pd_view_region(pd, stuck) : (struct pd_region_view){ 0 };
+    if (pd_forbidden_check(pd->rules.table, rule, &r, &e) == ERR_FAILED_PRECONDITION)
+        value_set_text(ret, "obstacle", e.msg);
 }
 
 /* Describes a rule, with the number of regions that break it, and the first of them. */
@@ -514,6 +556,8 @@ static void describe_rule(const struct pd *pd, const struct pd_view *view,
          i++)
         if (view->namespaces[i].id == tally->member)
             value_set_text(ret, "member", view->namespaces[i].name);
+    if (tally->misplaced > 0)
+        describe_misplaced(pd, view, rule, tally, ret);
     pd_enforce_describe_unmet(pd, rule, ret);
     pd_survival_set(ret, tally->survives);
 }

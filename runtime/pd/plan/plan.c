@@ -335,7 +335,9 @@ static void start_timer(struct pd *pd, uint64_t delay)
 /* Called at the end of a plan. */
 static void schedule_next_plan(struct pd *pd)
 {
-    bool under_way = !list_empty(&pd->operators.items) || pd->directives.count > 0;
+    pd_admissions_update(pd);
+    bool under_way =
+        !list_empty(&pd->operators.items) || pd->directives.count > 0 || pd->admissions.count > 0;
     uint64_t ms = pd->config.interval_ms;
     /* while replicas move, plan at least every second: the next step is due when a learner has caught up, or when an
      * operator has timed out */

@@ -644,6 +644,14 @@ static bool forbids_replicas(const struct pd_rule *rule, size_t column)
            column < learner.len && is_violation(reasons, learner.data[column]);
 }
 
+bool pd_rules_allow_rows(const struct pd_rules *t, const struct pd_rule *rule, uint64_t store)
+{
+    struct bytes voter = rule->answers[PD_AS_VOTER], learner = rule->answers[PD_AS_LEARNER];
+    size_t column = column_of(t, store);
+    return voter.len == 0 || learner.len == 0 ||
+           (column != ABSENT && (voter.data[column] == 0 || learner.data[column] == 0));
+}
+
 bool pd_rules_are_kept(const struct pd_rules *t, const struct pd_rule *rule,
                        const struct pd_region_view *r)
 {

@@ -129,6 +129,8 @@ bool pd_rules_need(const struct pd_rules *rules, const struct pd_region_view *re
  * on a store that is up, so no repair waits for it. `from` may be NULL. Errors as of pd_rules_allow(). */
 MUST_USE err_t pd_rules_let_leave(const struct pd_rules *rules, const struct pd_region_view *region,
                                   const struct pd_store_view *from, uint64_t to, struct err *e);
+/* Returns true if the rule is known to allow the store a voter or a learner. */
+bool pd_rules_allow_rows(const struct pd_rules *rules, const struct pd_rule *rule, uint64_t store);
 /* Returns true if a region in the rule's scope is as the rule wants it. */
 bool pd_rules_are_kept(const struct pd_rules *rules, const struct pd_rule *rule,
                        const struct pd_region_view *region);

@@ -1,0 +1,41 @@
+/* Which new namespaces take writes. One waits until no store that a hard rule forbids has a replica of it.
+ *
+ *   ids     1 ............ 7      8 ...... newest      newer ones
+ *           admitted       waits  admitted             wait: the PD leader has not seen them
+ *
+ *   PD leader --> row !pd|admissions --heartbeat responses--> every node, and its file STORES --> node/cluster/write_stop.h
+ *
+ * 1. A namespace is admitted once. From then on the table of hard rules keeps it from forbidden stores (plan/rules.h).
+ * 2. The namespaces that exist when the first rule forbids a store are admitted: they may have rows.
+ * 3. A namespace that a rule may name also waits for a table that was made for it.
+ * 4. Programs before PD_VERSION_PLACED ignore the row and the field, so both are used at every cluster version. While such
+ *    a program is the PD leader, nothing waits. */
+#pragma once
+
+#include "base/buf.h"
+
+enum { PD_OBSTACLE_MAX = 400 };
+
+struct pd_admissions {
+    uint64_t version; /* a stamp, which grows with each change; 0: there was none */
+    uint32_t newest;  /* 0: no rule forbids a store, so no namespace waits */
+    struct pd_waiting {
+        uint32_t id;
+        /* why waiting does not help, and what to do; empty: its replicas are being moved */
+        char obstacle[PD_OBSTACLE_MAX];
+    } * waiting; /* by ascending id */
+    size_t count;
+    bool unsaved;
+};
+
+/* ERR_SERVER_IS_BUSY: the namespace waits. ERR_FAILED_PRECONDITION: and has an obstacle. `e` may be NULL. */
+MUST_USE err_t pd_admissions_check(const struct pd_admissions *all, uint32_t ns, struct err *e);
+
+struct pd;
+/* These are for the PD leader. */
+const struct pd_admissions *pd_admissions_get(const struct pd *pd);
+/* Admits a namespace wherever its replicas are. The change is durable after pd_wait(). */
+void pd_admissions_override(struct pd *pd, uint32_t ns);
+/* Checks that no forbidden store has or gets a replica of a namespace now, whether it is new or not. Errors as of
+ * pd_admissions_check(), with the store and the rule in the text. */
+MUST_USE err_t pd_admissions_check_replicas(struct pd *pd, uint32_t ns, struct err *e);
