@@ -27,6 +27,7 @@ kinds=(
     '1 --short --load tours --no-shrink'
     '1 --short --load apps --no-shrink'
     '1 --short --load greedy --no-shrink'
+    '1 --short --load residency --nodes 4 --no-shrink'
     '1 --short --load quotas --no-shrink'
     '1 --short --load switchover --no-shrink'
     '1 --short --load changes --no-shrink'

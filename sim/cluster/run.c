@@ -76,9 +76,15 @@ static bool failed(struct run *r)
 
 /* ---- Stages -------------------------------------------------------------------------------------------------- */
 
+static bool has_residency(const struct run_plan *plan)
+{
+    return plan->load != NULL ? side_kind_named(plan->load) == SIDE_RESIDENCY
+                              : plan->seed % 31 == 25;
+}
+
 static bool has_damage(const struct run_plan *plan)
 {
-    return plan->seed % 23 >= 18 && plan->nodes - plan->joiners >= 3;
+    return !has_residency(plan) && plan->seed % 23 >= 18 && plan->nodes - plan->joiners >= 3;
 }
 
 static bool has_pauses(const struct run_plan *plan)
@@ -93,7 +99,8 @@ static bool has_quotas(const struct run_plan *plan)
 
 static bool has_scripts(const struct run_plan *plan)
 {
-    return plan->seed % 19 >= 17 || (plan->load != NULL && has_quotas(plan) && plan->seed % 4 == 3);
+    return plan->seed % 19 >= 17 || has_residency(plan) ||
+           (plan->load != NULL && has_quotas(plan) && plan->seed % 4 == 3);
 }
 
 static bool has_greedy_tenant(const struct run_plan *plan)
@@ -129,6 +136,8 @@ static void add_side_loads(struct run *r, struct prng prng)
         side_loads_add_quotas(r->side);
     if (has_switchovers(r->plan))
         side_loads_add_switchover(r->side);
+    if (has_residency(r->plan))
+        side_loads_add_residency(r->side);
     /* a rule may leave a region one voter; the policies publish their own table of rules */
     if (has_damage(r->plan) || has_scripts(r->plan))
         side_loads_leave_out(r->side, SIDE_RULES);
@@ -241,6 +250,7 @@ static void set_up(struct run *r)
                                        .damages = has_damage(r->plan),
                                        .pauses = has_pauses(r->plan),
                                        .pd = attacks_pd,
+                                       .obeys_rules = has_residency(r->plan),
                                        .is_short = r->plan->is_short };
     r->nemesis = nemesis_new(&targets, prng_u64(&prng), &r->plan->faults);
 }

@@ -123,6 +123,8 @@ void sim_disk_set_sync_delay(struct sim_disk *disk, uint64_t ns);
 
 /* Copies the current content to `ret`, which the caller frees. ERR_NOT_FOUND if there is no such file. */
 MUST_USE err_t sim_disk_read_file(struct sim_disk *disk, const char *path, struct buf *ret);
+/* Returns true if the current content of any file has these bytes: at most 64, and no zeros. */
+bool sim_disk_contains(struct sim_disk *disk, struct bytes text);
 /* Sets `offset` and `len` to the range of the file's last write, synced or not. Returns false if it was never
  * written. */
 bool sim_disk_last_write(struct sim_disk *disk, const char *path, uint64_t *offset, uint64_t *len);

@@ -1,8 +1,11 @@
 /* The bytes of a simulated file, in pages. */
 #include "disk_int.h"
 
+#include <assert.h>
 #include <stdlib.h>
+#include <string.h>
 
+#include "base/container.h"
 #include "base/must.h"
 
 enum { PAGE = 4096 };
@@ -34,6 +37,29 @@ void disk_pages_zero(struct disk_pages *p, uint64_t offset, size_t len)
         offset += n;
         len -= n;
     }
+}
+
+static bool pages_contain(const struct disk_pages *p, struct bytes text)
+{
+    uint8_t window[PAGE + 64]; /* the text may go on in the next page */
+    assert(text.len <= sizeof window - PAGE);
+    for (uint64_t at = 0; at < p->len; at += PAGE) {
+        size_t len = p->len - at < sizeof window ? (size_t)(p->len - at) : sizeof window;
+        if (p->pages[at / PAGE] == NULL)
+            continue;
+        disk_pages_read(p, at, window, len);
+        if (memmem(window, len, text.data, text.len) != NULL)
+            return true;
+    }
+    return false;
+}
+
+bool sim_disk_contains(struct sim_disk *disk, struct bytes text)
+{
+    list_for_each(node, &disk->inodes)
+        if (pages_contain(&container_of(node, struct disk_inode, link)->current, text))
+            return true;
+    return false;
 }
 
 void disk_pages_resize(struct disk_pages *p, uint64_t len)

@@ -199,6 +199,8 @@ struct nemesis *nemesis_new(const struct nemesis_targets *targets, uint64_t seed
         n->swarm |= UINT64_C(1) << brief_kinds[i];
     if (n->is_short) /* an absent node would miss the whole run */
         n->swarm &= ~(UINT64_C(1) << ABSENT);
+    if (targets->obeys_rules)
+        n->plan.allowed &= ~(UINT64_C(1) << MOVE | UINT64_C(1) << MERGE | UINT64_C(1) << DEPOSE);
     n->swarm |= plan->allowed & ~NEMESIS_DEFAULT_MASK; /* the on-demand kinds */
     n->phase_ends_at =
         sim_cluster_now(n->c) + (n->is_short ? SECOND : 5 * SECOND); /* a run begins with a calm */

@@ -38,9 +38,10 @@ struct nemesis_targets {
     struct workload *load;
     struct side_loads *side;
     struct admin *admin;
-    bool damages; /* engines often get bad blocks. Regions must keep three voters */
-    bool pauses;  /* machines are often paused with their clocks, which breaks leases */
-    bool pd;      /* the swarm also has attacks on the PD leader */
+    bool damages;     /* engines often get bad blocks. Regions must keep three voters */
+    bool pauses;      /* machines are often paused with their clocks, which breaks leases */
+    bool obeys_rules; /* no attack moves or merges regions behind the back of the PD leader */
+    bool pd;          /* the swarm also has attacks on the PD leader */
     bool
         is_short; /* attacks are brief, follow each other closely, and are aimed at steps of the side loads */
 };

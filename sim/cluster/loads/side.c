@@ -22,7 +22,7 @@ const char *side_kind_name(enum side_kind kind)
         "batches", "eventual",     "assertions", "drops",      "settings", "users",     "rules",
         "policy",  "transactions", "calls",      "watches",    "solo",     "edges",     "waits",
         "apps",    "library",      "http",       "sweeps",     "backups",  "snapshots", "redis",
-        "tours",   "changes",      "greedy",     "switchover", "quotas"
+        "tours",   "changes",      "greedy",     "switchover", "quotas",   "residency"
     };
     return names[kind];
 }
@@ -349,7 +349,7 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
         &side_watch,   &side_solo,     &side_edges,      &side_waits,   &side_apps,
         &side_library, &side_http,     &side_sweeps,     &side_backups, &side_snapshots,
         &side_redis,   &side_tours,    &side_changes,    &side_greedy,  &side_switchover,
-        &side_quotas
+        &side_quotas,  &side_residency
     };
     struct side_loads *s = must_calloc(1, sizeof *s);
     struct prng prng;
@@ -370,7 +370,8 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
     if (s->is_short)
         choose_loads(s, &prng);
     s->absent |= 1u << SIDE_TOURS; /* drops and backups must know all namespaces */
-    s->absent |= 1u << SIDE_GREEDY | 1u << SIDE_SWITCHOVER | 1u << SIDE_QUOTAS;
+    s->absent |=
+        1u << SIDE_GREEDY | 1u << SIDE_SWITCHOVER | 1u << SIDE_QUOTAS | 1u << SIDE_RESIDENCY;
     s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
     s->merges = prng_chance(&prng, 1, 3);
     s->bank = bank_new();

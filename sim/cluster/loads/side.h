@@ -26,6 +26,7 @@
  *   greedy       a tenant that fills all pools stops no other; a refused write has no effect   side_greedy.c
  *   switchover   after a stop of writes, nothing is acknowledged above the stores' barrier     side_switchover.c
  *   quotas       rates hold, a full namespace only shrinks, and no limit is lost               side_quotas.c
+ *   residency    no value that a hard rule covers is ever on the disk of a forbidden store     side_residency.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once
@@ -75,6 +76,7 @@ enum side_kind {
     SIDE_GREEDY,     /* only after side_loads_add_greedy() */
     SIDE_SWITCHOVER, /* only after side_loads_add_switchover() */
     SIDE_QUOTAS,     /* only after side_loads_add_quotas() */
+    SIDE_RESIDENCY,  /* only after side_loads_add_residency() */
     SIDE_KINDS
 };
 const char *side_kind_name(enum side_kind kind);
@@ -96,6 +98,8 @@ void side_loads_leave_out(struct side_loads *s, enum side_kind kind);
 void side_loads_add_greedy(struct side_loads *s);     /* in place of SIDE_APPS */
 void side_loads_add_switchover(struct side_loads *s); /* with the loads that can bear it */
 void side_loads_add_quotas(struct side_loads *s);     /* after side_loads_add_greedy() */
+/* In place of all other loads. The nodes must have scripts. It runs the cluster. */
+void side_loads_add_residency(struct side_loads *s);
 /* Gives a node, before it starts, pools that this load can fill. */
 void side_greedy_limit(struct config *config, struct prng prng);
 /* Makes the disks of these nodes nearly full, and no others: a bit for each. Call it with 0 when the faults end. */

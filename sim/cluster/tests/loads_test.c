@@ -52,4 +52,12 @@ TEST(quotas_hold)
             .seed = seed, .nodes = 3, .seconds = 4, .is_short = true, .load = "quotas" });
 }
 
+TEST(no_value_reaches_a_store_that_a_rule_forbids)
+{
+    run((struct run_plan){
+        .seed = 1, .nodes = 3, .seconds = 4, .is_short = true, .load = "residency" });
+    run((struct run_plan){
+        .seed = 2, .nodes = 4, .seconds = 4, .is_short = true, .load = "residency" });
+}
+
 TEST_MAIN()

@@ -1,0 +1,286 @@
+/* The shipped Lua policies run rules for a family, a table and a name. Namespaces of all modes, and copies of them, are
+ * created, written at once, and dropped.
+ *
+ *   tenant-*                          not on store A       "secret of A"
+ *   shop-*, table orders              not on store B       "secret of B"; other keys there have no secret
+ *   vault, prefix eu/                 not on store A       the name is used again and again
+ *   copy-*                            as their origins
+ *
+ * 1. No file of a store ever has the secret that is kept from it: no row, log entry, snapshot or pending write.
+ * 2. Without faults, each kind of new namespace takes writes. */
+#include "side_int.h"
+
+#include <stdlib.h>
+
+#include "command.h"
+#include "fields/pdpb.h"
+
+enum { PLACES = 3, CREATIONS_MAX = 60, SEARCH_EVERY = 20 /* acts */ };
+
+static const struct kind {
+    const char *name;   /* gets a number if it ends with "-" */
+    const char *origin; /* "": none */
+    const char *prefix; /* of the keys with a secret; "": all, so it may have any mode */
+    unsigned secret;    /* 0: A, 1: B */
+} kinds[] = {
+    { "tenant-", "", "", 0 },
+    { "shop-", "", "\xb0orders", 1 },
+    { "vault", "", "eu/", 0 },
+    { "copy-", "tenant-old", "", 0 },
+    { "copy-", "shop-old copy-old", "\xb0orders", 1 },
+    { "copy-", "vault", "eu/", 0 },
+};
+enum { KINDS = sizeof kinds / sizeof *kinds };
+static const char *const secrets[] = { "the secret of A", "the secret of B" };
+
+struct residency {
+    struct side_load load;
+    unsigned forbidden[2]; /* the nodes A and B */
+    unsigned creations, acts;
+    struct place {
+        const struct kind *kind; /* NULL: it has no namespace */
+        char name[24];
+        uint32_t id;      /* 0: not found yet */
+        unsigned written; /* acknowledged secrets */
+        bool drops;
+        struct sim_command *command;
+    } places[PLACES];
+};
+
+static struct residency *residency_of(struct side_load *load)
+{
+    return container_of(load, struct residency, load);
+}
+
+static bool has_secret(struct residency *s, unsigned node, unsigned secret)
+{
+    return sim_disk_contains(sim_cluster_disk(s->load.cluster, node), BYTES(secrets[secret]));
+}
+
+static void search_disks(struct residency *s)
+{
+    for (unsigned i = 0; i < 2; i++)
+        if (has_secret(s, s->forbidden[i], i))
+            side_fail(&s->load, "the disk of n%u has %s, which a hard rule keeps from it",
+                      s->forbidden[i] + 1, secrets[i]);
+}
+
+/* ---- The rules ----------------------------------------------------------------------------------------------- */
+
+static unsigned count_founders(const struct residency *s)
+{
+    const struct sim_cluster_config *config = sim_cluster_config(s->load.cluster);
+    return config->nodes - config->joiners;
+}
+
+static void add_rule(struct residency *s, struct value *files, const char *name, const char *scope,
+                     unsigned secret)
+{
+    char text[200];
+    struct value *file = value_add_map(files);
+    snprintf(
+        text, sizeof text,
+        "return { scope = %s, voters = %u, may_hold = function(store) return store.id ~= %u end }",
+        scope, count_founders(s) > 3 ? 3 : 2, s->forbidden[secret] + 1);
+    value_set_text(file, "name", name);
+    value_set_text(file, "text", text);
+}
+
+/* Runs the cluster until the command has ended. The caller frees it. */
+static struct sim_command *run_command(struct residency *s, const char *name,
+                                       struct value *arguments)
+{
+    struct sim_command *command =
+        sim_command_start(s->load.cluster, side_random_node(&s->load), name, arguments);
+    do
+        sim_cluster_run(s->load.cluster, 500 * MS);
+    while (!sim_command_has_ended(command));
+    return command;
+}
+
+/* Pushes the rules, or none, and runs the cluster until that is in force. */
+static void push(struct residency *s, bool with_rules)
+{
+    bool is_pushed = false, is_in_force = false;
+    for (unsigned tries = 0; !is_in_force && tries < 120; tries++) {
+        struct value *arguments = value_new(VALUE_MAP);
+        if (!is_pushed) {
+            struct value *files = value_set_list(arguments, "files");
+            value_set_bool(arguments, "loosen_rules", true);
+            if (with_rules) {
+                add_rule(s, files, "rules/orders.lua", "{ namespace = 'shop-*', table = 'orders' }",
+                         1);
+                add_rule(s, files, "rules/tenants.lua", "{ namespace = 'tenant-*' }", 0);
+                add_rule(s, files, "rules/vault.lua", "{ namespace = 'vault', prefix = 'eu/' }", 0);
+            }
+        }
+        struct sim_command *command =
+            run_command(s, is_pushed ? "policy.rules" : "policy.push", arguments);
+        is_in_force = value_get_bool(command->result, "in_force", false) &&
+                      (value_get(command->result, "rules")->count > 0) == with_rules;
+        is_pushed = is_pushed || command->rc == ERR_OK;
+        sim_command_free(command);
+    }
+    if (!is_in_force)
+        side_fail(&s->load, "without faults, a push does not come into force");
+}
+
+void side_loads_add_residency(struct side_loads *all)
+{
+    struct residency *s = residency_of(all->loads[SIDE_RESIDENCY]);
+    side_loads_keep_only(all, SIDE_RESIDENCY);
+    if (count_founders(s) < 3) {
+        side_loads_leave_out(all, SIDE_RESIDENCY);
+        return;
+    }
+    for (unsigned i = 0; i < 2; i++)
+        s->forbidden[i] = (unsigned)prng_below(&s->load.prng, count_founders(s));
+    push(s, /* with_rules */ true);
+}
+
+/* ---- Namespaces ---------------------------------------------------------------------------------------------- */
+
+static void found(struct side_load *load, size_t item, err_t rc, struct bytes response)
+{
+    struct bytes ns = pb_last(response, PB_GET_NAMESPACE_RESPONSE_NAMESPACE).bytes;
+    if (rc == ERR_OK)
+        residency_of(load)->places[item].id = (uint32_t)pb_last(ns, PB_NAMESPACE_ID).value;
+}
+
+static void written(struct side_load *load, size_t item, err_t rc, struct bytes response)
+{
+    (void)response;
+    if (item == PLACES || rc != ERR_OK)
+        return;
+    residency_of(load)->places[item].written++;
+    load->checked++;
+}
+
+static void write_key(struct residency *s, struct place *p)
+{
+    struct side_load *load = &s->load;
+    bool is_secret = p->kind->prefix[0] == '\0' || prng_chance(&load->prng, 3, 4);
+    char key[24];
+    /* after the name of a table, the bytes 0 and 1 end that part of the key */
+    int len = snprintf(key, sizeof key, "%s%c\1%u", is_secret ? p->kind->prefix : "other", '\0',
+                       (unsigned)prng_below(&load->prng, 8));
+    struct sim_client_op op = {
+        .kind = prng_chance(&load->prng, 3, 4) ? SIM_CLIENT_PUT : SIM_CLIENT_CAS,
+        .ns = p->id,
+        .key = bytes_from(key, (size_t)len),
+        .value = BYTES(is_secret ? secrets[p->kind->secret] : "no secret")
+    };
+    side_send_op(load, side_random_server(load), &op, NULL,
+                 is_secret ? (size_t)(p - s->places) : PLACES, written);
+}
+
+static void start_command(struct residency *s, struct place *p)
+{
+    static const char *const modes[] = { "strong", "txn:600", "eventual", "hash:4" };
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "name", p->name);
+    if (!p->drops) {
+        value_set_text(arguments, "mode",
+                       modes[prng_below(&s->load.prng, p->kind->prefix[0] == '\0' ? 4 : 3)]);
+        value_set_text(arguments, "origin", p->kind->origin);
+    }
+    p->command = sim_command_start(s->load.cluster, side_random_node(&s->load),
+                                   p->drops ? "namespace.drop" : "namespace.create", arguments);
+}
+
+static void choose(struct residency *s, struct place *p, const struct kind *kind)
+{
+    bool is_numbered = strchr(kind->name, '-') != NULL;
+    *p = (struct place){ .kind = kind };
+    s->creations++;
+    snprintf(p->name, sizeof p->name, is_numbered ? "%s%u" : "%s", kind->name, s->creations);
+}
+
+/* Takes the next step with the namespace of a place. */
+static void step(struct residency *s, struct place *p)
+{
+    if (p->command != NULL && sim_command_has_ended(p->command)) {
+        if (p->drops && (p->command->rc == ERR_OK || p->command->rc == ERR_NOT_FOUND))
+            p->kind = NULL;
+        sim_command_free(p->command);
+        p->command = NULL;
+    }
+    if (p->kind == NULL)
+        return;
+    if (p->command == NULL && (p->drops || p->id == 0))
+        start_command(s, p);
+    if (!p->drops && p->id != 0) {
+        write_key(s, p);
+    } else if (!p->drops) {
+        struct buf body = { 0 };
+        pb_append_bytes(&body, PB_GET_NAMESPACE_REQUEST_NAME, BYTES(p->name));
+        side_send(&s->load, side_random_node(&s->load), NET_GET_NAMESPACE, &body,
+                  (size_t)(p - s->places), found);
+    }
+}
+
+static void act(struct side_load *load)
+{
+    struct residency *s = residency_of(load);
+    for (struct place *p = s->places; p < s->places + PLACES; p++) {
+        const struct kind *kind = &kinds[prng_below(&load->prng, KINDS)];
+        bool may_choose =
+            p == s->places || strchr(kind->name, '-') != NULL; /* a name has one place */
+        if (p->kind == NULL && may_choose && s->creations < CREATIONS_MAX)
+            choose(s, p, kind);
+        if (p->command == NULL && p->written >= 5 &&
+            prng_chance(&load->prng, 1, load->all->is_short ? 10 : 100))
+            p->drops = true;
+        step(s, p);
+    }
+    if (++s->acts % SEARCH_EVERY == 0)
+        search_disks(s);
+}
+
+/* ---- The end ------------------------------------------------------------------------------------------------- */
+
+/* Takes steps until the namespace is dropped, or else has a secret. */
+static void insist(struct residency *s, struct place *p)
+{
+    uint64_t until = sim_cluster_now(s->load.cluster) + 120 * SECOND;
+    while (p->kind != NULL && (p->drops || p->written == 0 || p->command != NULL) &&
+           s->load.all->error[0] == '\0') {
+        if (sim_cluster_now(s->load.cluster) > until)
+            side_fail(&s->load, "after all faults ended, %s %s", p->name,
+                      p->drops ? "cannot be dropped" : "takes no writes");
+        step(s, p);
+        side_wait(&s->load);
+        sim_cluster_run(s->load.cluster, 100 * MS);
+    }
+}
+
+static void finish(struct side_load *load)
+{
+    struct residency *s = residency_of(load);
+    struct place *p;
+    for (p = s->places; p < s->places + PLACES; p++)
+        insist(s, p);
+    choose(s, p = &s->places[1], &kinds[0]);
+    insist(s, p);
+    sim_cluster_run(load->cluster, SECOND);
+    bool is_found = false;
+    for (unsigned node = 0; node < sim_cluster_config(load->cluster)->nodes; node++)
+        is_found = is_found || has_secret(s, node, p->kind->secret);
+    if (!is_found)
+        side_fail(load, "the search finds a secret on no disk, so it proves nothing");
+    search_disks(s);
+    push(s, /* with_rules */ false); /* all regions may get their replicas */
+}
+
+static void free_residency(struct side_load *load)
+{
+    for (unsigned i = 0; i < PLACES; i++)
+        sim_command_free(residency_of(load)->places[i].command);
+}
+
+const struct side_ops side_residency = { .size = sizeof(struct residency),
+                                         .pause_ns = 500 * MS,
+                                         .subject_pause_ns = 50 * MS,
+                                         .act = act,
+                                         .finish = finish,
+                                         .free = free_residency };
