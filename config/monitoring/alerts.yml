@@ -177,7 +177,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A pushed policy kept failing or did harm, and was rolled back."
-          help: "`flotilla policy history` shows the reason. Push a corrected policy, or confirm the rollback with `flotilla policy rollback`. Confirming also restores the previous hard rules, which may let data move to stores that are now forbidden."
+          help: "`flotilla policy history` shows the reason. Push a corrected policy, or confirm the rollback with `flotilla policy rollback`. Confirming also restores the previous hard rules, and needs `--loosen-rules` if that lets data move to stores that are now forbidden."
       - alert: FlotillaPolicyDoesHarm
         expr: max by (job, cluster, cluster_id) (flotilla_pd_policy_harms * on (job, cluster, instance) group_left (cluster_id) flotilla:node) > 0
         labels: { severity: warning }
@@ -191,6 +191,20 @@ groups:
         annotations:
           summary: "{{ $value }} placement rules cannot hold."
           help: "`flotilla policy rules` shows which rules cannot hold, and why. Start or add stores that satisfy them, or change the rules."
+      - alert: FlotillaRulesAwaitConsent
+        expr: max by (job, cluster, cluster_id) (flotilla_pd_rules_await_consent * on (job, cluster, instance) group_left (cluster_id) flotilla:node) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A change of lua_dir or of a config would loosen a hard rule, so the earlier rules stay in force."
+          help: "`flotilla policy rules` names the rule. Put it back, or give it up with `flotilla policy adopt --loosen-rules`."
+      - alert: FlotillaPolicyFlawed
+        expr: max by (job, cluster, cluster_id) (flotilla_pd_policy_flawed * on (job, cluster, instance) group_left (cluster_id) flotilla:node) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The policy has a mistake through which data may reach stores that a rule is meant to forbid."
+          help: "`flotilla cluster alerts` names the mistake. Correct it, and push the policy. See docs/reference/policy-changes.md#mistakes-that-a-push-refuses."
       - alert: FlotillaNamespaceFull
         expr: max by (job, cluster, cluster_id, namespace) (flotilla_quota_full * on (job, cluster, instance) group_left (cluster_id) flotilla:node) > 0
         labels: { severity: critical }

@@ -153,7 +153,8 @@ line, and the command exits with 1.
   },
   {
     name = 'policy.adopt', doc = "Puts the PD leader's rules in force, although other nodes have different ones.",
-    args = { consent.ARGUMENT, consent.CHECK_ONLY }, run = function(arguments, host) return consent.call(host, 'policy.adopt', arguments) end,
+    args = { consent.ARGUMENT, consent.CHECK_ONLY },
+    run = function(arguments, host) return consent.call(host, 'policy.adopt', arguments) end,
     command = {
       summary = "put the PD leader's rules in force, although other nodes have different ones", options = { consent.OPTION },
       run = function(_, given) return require('policy_changes').adopt(given) end,

@@ -69,6 +69,7 @@ HEALTHY: Series = {
         pd_regions_in_maintenance disk_full disk_recent_damages replicas_damaged engine_stalled
         clock_suspect clock_jumps_total replicas_differing_total policy_plans_failed_total
         script_budget_breaches_total pd_policy_rolled_back pd_policy_harms pd_rules_cannot_hold
+        pd_rules_await_consent pd_policy_flawed
         quota_failing writes_stopped pd_pause_seconds pd_repairs_paused pd_regions_paused
         script_refused user_has_node_certificate called_by_other_cluster
         eventual_pending_age_seconds pd_backup_age_seconds pd_backup_alert_after_seconds
@@ -150,6 +151,8 @@ CASES = [
     of_cluster('PolicyRolledBack', {'pd_policy_rolled_back': 1}),
     of_cluster('PolicyDoesHarm', {'pd_policy_harms': 1}),
     of_cluster('RuleCannotHold', {'pd_rules_cannot_hold': 1}),
+    of_cluster('RulesAwaitConsent', {'pd_rules_await_consent': 1}),
+    of_cluster('PolicyFlawed', {'pd_policy_flawed': 1}),
     of_cluster('NamespaceFull', {quota('full'): 1, quota('used_bytes'): 10}),
     of_node('NamespaceFills', {quota('used_bytes'): 9}),
     of_node('NamespaceNearRate', {quota('used_ops_per_second'): 9}),

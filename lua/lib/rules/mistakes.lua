@@ -40,8 +40,9 @@ end
 function mistakes.to_boolean(rule, hook, answer)
   if answer == nil or type(answer) == 'boolean' then return answer == true end
   if not odd_answers[rule.name] then
-    odd_answers[rule.name] = ('%s: %s returns a %s instead of true or false: 0 forbids a store, and any other value allows it, even '
-      .. "the text 'false'. Return a comparison, such as store.labels.ssd == 'true' or x ~= nil"):format(rule.where(hook), hook, type(answer))
+    odd_answers[rule.name] = ('%s: %s returns a %s instead of true or false: 0 forbids a store, and any other value allows it, '
+      .. "even the text 'false'. Return a comparison, such as store.labels.ssd == 'true' or x ~= nil")
+      :format(rule.where(hook), hook, type(answer))
   end
   return answer ~= 0
 end

@@ -14,10 +14,12 @@
 #include "txn/txn.h"
 #include "pd/archive.h"
 #include "cluster/write_stop.h"
+#include "pd/consent.h"
 #include "pd/last_backup.h"
 #include "pd/pause.h"
 #include "pd/shares.h"
 #include "pd/tso.h"
+#include "script/flaws.h"
 #include "script/periodic.h"
 #include "status.h"
 #include "storage/changes.h"
@@ -348,6 +350,15 @@ static void add_repositories(const struct pd *pd, const struct metrics_sink *s)
         }
 }
 
+static bool is_policy_flawed(const struct node *n)
+{
+    const struct pd_rules *table = pd_rules_in_force(n->pd);
+    for (size_t i = 0; table != NULL && i < table->count; i++)
+        if (pd_rule_find_flaw(n->pd, &table->items[i], /* e */ NULL) != ERR_OK)
+            return true;
+    return pd_is_leader(n->pd) && n->scripts != NULL && script_flaws_of_host(n->scripts)[0] != '\0';
+}
+
 static void add_pd(const struct node *n, const struct metrics_sink *s)
 {
     struct pd_tso_stats t;
@@ -418,6 +429,11 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
           (double)p.regions_paused);
     gauge(s, "flotilla_pd_rules_cannot_hold", "rules in force that cannot hold",
           (double)p.rules_cannot_hold);
+    gauge(s, "flotilla_pd_rules_await_consent",
+          "1 while new rules are not in force because they would loosen a hard rule",
+          pd_consent_awaited(n->pd)[0] != '\0');
+    gauge(s, "flotilla_pd_policy_flawed",
+          "1 if the policy has a mistake for which a push is refused", is_policy_flawed(n));
     gauge(s, "flotilla_pd_policy_revision", "number of the revision of the policy in force",
           (double)p.policy_revision);
     gauge(s, "flotilla_pd_policy_rolled_back", "1 if an automatic rollback has made that revision",

@@ -143,17 +143,56 @@ static err_t name_uncovered(const struct pd_rule *rule, const struct value *inde
                    TEXT_OF(name), TEXT_OF(table), TEXT_OF(own), TEXT_OF(tenant));
 }
 
-/* Checks a rule against those of `indexes` that are not in `known`. */
-static err_t check_indexes(const struct pd_rule *rule, const struct value *tables, uint32_t app,
-                           const struct value *indexes, const struct value *known, struct err *e)
+static bool is_of_tenant_table(const struct value *index, const struct pd_rule *rule)
 {
-    for (size_t i = 0; i < count_items(indexes); i++) {
-        const struct value *index = &indexes->items[i];
-        if (has_item(tables, value_get(index, "rows")) && !has_entries(rule, app, index) &&
-            !has_item(known, index))
-            return name_uncovered(rule, index, e);
+    return has_item(value_get(rule->fields, "tenant_tables"), value_get(index, "rows"));
+}
+
+static err_t check_index(const struct pd_rule *rule, uint32_t app, const struct value *index,
+                         struct err *e)
+{
+    return is_of_tenant_table(index, rule) && !has_entries(rule, app, index)
+               ? name_uncovered(rule, index, e)
+               : ERR_OK;
+}
+
+static bool is_on_forbidden_store(const struct pd_rules *t, const struct pd_rule *rule,
+                                  const struct pd_region_view *r)
+{
+    size_t first = pd_rules_find(t, r->start_key);
+    bool is = false;
+    for (const struct pd_peer_view *p = r->peers; p < r->peers + r->peer_count; p++) {
+        struct bytes answers = rule->answers[p->learner ? PD_AS_LEARNER : PD_AS_VOTER];
+        size_t column = pd_rules_column(t, p->store);
+        is = is || (column < answers.len && answers.data[column] != 0);
     }
-    return ERR_OK;
+    return is && pd_rules_cover(t, rule, first, pd_rules_end(t, first, r));
+}
+
+/* Checks that the regions for the entries of a new index are where a rule in force allows them. */
+static err_t check_regions(const struct pd *pd, const struct pd_rule *rule, uint32_t app,
+                           const struct value *index, struct err *e)
+{
+    struct bytes prefix = value_get_bytes(index, "prefix", NONE),
+                 name = value_get_bytes(rule->fields, "name", NONE),
+                 own = value_get_bytes(index, "name", NONE);
+    struct buf key = { 0 };
+    const struct pd_region *first =
+        pd_regions_find_by_key(&pd->regions, make_key(&key, app, prefix, NONE));
+    struct bytes end = make_key(&key, app, prefix, BYTES("\xff"));
+    err_t rc = ERR_OK;
+    for (size_t i = first != NULL ? pd_regions_index(&pd->regions, first) : SIZE_MAX;
+         rc == ERR_OK && i < pd->regions.count &&
+         bytes_compare(pd->regions.items[i]->view.start_key, end) < 0;
+         i++)
+        if (!pd->regions.items[i]->forced &&
+            is_on_forbidden_store(pd->rules.table, rule, &pd->regions.items[i]->view))
+            rc = err_set(e, ERR_FAILED_PRECONDITION,
+                         "the entries of the new index %.*s would reach a store that rule %.*s "
+                         "forbids: try again when `flotilla policy rules` says that it holds",
+                         TEXT_OF(own), TEXT_OF(name));
+    buf_free(&key);
+    return rc;
 }
 
 err_t pd_tenant_indexes_check_rule(const struct pd *pd, const struct pd_rule *rule, struct err *e)
@@ -165,8 +204,10 @@ err_t pd_tenant_indexes_check_rule(const struct pd *pd, const struct pd_rule *ru
     err_t rc = ERR_OK;
     for (size_t i = 0; rc == ERR_OK && tables != NULL && i < pd->apps.count; i++) {
         const struct pd_history *h = &pd->apps.items[i];
-        if (h->app >= first && h->app <= last && !h->is_dropped)
-            rc = check_indexes(rule, tables, h->app, indexes_in_force(h), /* known */ NULL, e);
+        const struct value *indexes =
+            h->app >= first && h->app <= last && !h->is_dropped ? indexes_in_force(h) : NULL;
+        for (size_t k = 0; rc == ERR_OK && k < count_items(indexes); k++)
+            rc = check_index(rule, h->app, &indexes->items[k], e);
     }
     return rc;
 }
@@ -176,8 +217,16 @@ err_t pd_tenant_indexes_check_app(const struct pd *pd, const struct pd_rules *ta
 {
     const struct value *known = indexes_in_force(pd_history_of(pd, app));
     err_t rc = ERR_OK;
-    for (size_t i = 0; rc == ERR_OK && table != NULL && i < table->count; i++)
-        rc = check_indexes(&table->items[i], value_get(table->items[i].fields, "tenant_tables"),
-                           app, indexes, known, e);
+    /* The writes to a new namespace wait for its regions anyway. */
+    bool checks_regions = table == pd->rules.table && pd_revisions_has_app(pd, app);
+    for (size_t k = 0; table != NULL && k < count_items(indexes); k++) {
+        const struct value *index = &indexes->items[k];
+        size_t count = has_item(known, index) ? 0 : table->count;
+        for (size_t i = 0; rc == ERR_OK && i < count; i++) {
+            rc = check_index(&table->items[i], app, index, e);
+            if (rc == ERR_OK && checks_regions && is_of_tenant_table(index, &table->items[i]))
+                rc = check_regions(pd, &table->items[i], app, index, e);
+        }
+    }
     return rc;
 }

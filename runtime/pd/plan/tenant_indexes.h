@@ -24,7 +24,8 @@ void pd_tenant_indexes_note(struct pd *pd, const struct value *revision,
 /* Checks that a rule of `table` covers the known indexes of all apps. ERR_FAILED_PRECONDITION says what to do. */
 MUST_USE err_t pd_tenant_indexes_check_rule(const struct pd *pd, const struct pd_rule *rule,
                                             struct err *e);
-/* Checks that the rules cover those of `indexes` that the app in force does not have. Errors as above. */
+/* Checks that the rules cover those of `indexes` that the app in force does not have. The rules in force must also
+ * hold for their keys already. Errors as above. */
 MUST_USE err_t pd_tenant_indexes_check_app(const struct pd *pd, const struct pd_rules *table,
                                            uint32_t app, const struct value *indexes,
                                            struct err *e);
