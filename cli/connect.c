@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/must.h"
@@ -73,7 +74,7 @@ static void use_certs(const struct cli *cli, struct certs *paths, struct flotill
     snprintf(paths->crl, sizeof paths->crl, "%s/ca.crl", cli->certs);
     /* The revocation list is optional. Leave it out only if the file certainly does not exist: an unreadable list must
      * cause an error. */
-    if (access(paths->crl, F_OK) == 0 || errno != ENOENT)
+    if (lstat(paths->crl, &(struct stat){ 0 }) == 0 || errno != ENOENT)
         options->crl_file = paths->crl;
 }
 
@@ -154,6 +155,8 @@ int cli_connect(struct cli *cli)
             cli->certs);
     if (code != CLI_OK)
         return code;
+    if (options.ca_file == NULL)
+        options.ca_file = ""; /* --certs '' overrides $FLOTILLA_CERTS */
     struct outage outage = { .counted_ms = progress_now() };
     int rc;
     do

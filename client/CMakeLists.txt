@@ -3,7 +3,7 @@ include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
 set(sources watch.c marks.c handle.c loop.c servers.c one_cluster.c route.c retry.c window.c regions.c find_region.c batch_split.c conn.c op.c error.c message.c exactly_once.c kv.c scan.c range.c batch.c admin.c assertion.c call.c
-    queue.c tls.c revoked.c)
+    queue.c tls.c revoked.c environment.c)
 # Transactions, leases and calls of procedures.
 list(APPEND sources txn.c txn_read.c txn_commit.c lease.c keeper.c procedure.c tokens.c)
 # Blocking calls for event loops.

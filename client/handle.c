@@ -8,6 +8,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "environment.h"
 #include "fiber.h"
 #include "keeper.h"
 
@@ -173,7 +174,13 @@ static void read_options(const struct flotilla_options *from, struct flotilla_op
 int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
                   struct flotilla_error *error)
 {
-    return client_open_on(/* host */ NULL, options, ret, error);
+    struct flotilla_options o = { 0 };
+    struct client_environment paths;
+    if (options != NULL)
+        read_options(options, &o);
+    o.size = sizeof o;
+    int rc = client_environment_complete(&o, &paths, error);
+    return rc == FLOTILLA_OK ? client_open_on(/* host */ NULL, &o, ret, error) : rc;
 }
 
 int client_open_on(struct client_host *host, const struct flotilla_options *options,

@@ -121,7 +121,7 @@ static bool has_changed(const struct client_tls *t, enum client_tls_file file, s
 }
 
 /* Reads the files again if they have changed: while a program runs, certificates expire and are revoked. If the new
- * files cannot be read, the old content stays in use, and the next connection tries again. */
+ * certificates cannot be read, the old ones stay in use. After any failure the next connection tries again. */
 static void reload_changed_files(struct client_tls *t)
 {
     struct stat status[TLS_FILES];
@@ -138,8 +138,12 @@ static void reload_changed_files(struct client_tls *t)
         for (unsigned i = TLS_CERTIFICATE; i <= TLS_AUTHORITY; i++)
             t->files[i].stat = status[i];
     }
-    if (has_changed(t, TLS_REVOKED, &status[TLS_REVOKED]) &&
-        client_lists_read(t, &lists, NULL) == FLOTILLA_OK) {
+    const char *list_file = t->files[TLS_REVOKED].path;
+    if (list_file == NULL || (!has_changed(t, TLS_REVOKED, &status[TLS_REVOKED]) &&
+                              access(list_file, F_OK) == 0 && t->lists_error.code == FLOTILLA_OK))
+        return;
+    t->lists_error.code = client_lists_read(t, &lists, &t->lists_error);
+    if (t->lists_error.code == FLOTILLA_OK) {
         client_lists_free(t, &t->revoked);
         t->revoked = lists;
         t->files[TLS_REVOKED].stat = status[TLS_REVOKED];
@@ -352,6 +356,12 @@ static ssize_t finish_handshake(struct client_conn *c)
             s->why, sizeof s->why,
             "the server's certificate is not accepted, because its name is not one of the node names \"%s\"",
             t->node_names);
+        errno = EPROTO;
+        return -1;
+    }
+    if (t->lists_error.code != FLOTILLA_OK) {
+        snprintf(s->why, sizeof s->why, "the server's certificate cannot be checked: %.200s",
+                 t->lists_error.message);
         errno = EPROTO;
         return -1;
     }

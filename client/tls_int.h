@@ -82,6 +82,8 @@ struct client_tls {
 #undef MEMBER
     SSL_CTX *context;
     struct client_lists revoked;
+    struct flotilla_error
+        lists_error;  /* why `revoked` is outdated, so that no server is accepted */
     char *node_names; /* the option; NULL: not set */
     struct {
         char *path;       /* NULL: there is none */

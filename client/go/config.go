@@ -65,7 +65,7 @@ func ConfigFromEnv() Config {
 		if cfg.User == "" {
 			cfg.CertFile, cfg.KeyFile = filepath.Join(dir, "user.crt"), filepath.Join(dir, "user.key")
 		}
-		if _, err := os.Stat(filepath.Join(dir, "ca.crl")); !os.IsNotExist(err) {
+		if _, err := os.Lstat(filepath.Join(dir, "ca.crl")); !os.IsNotExist(err) {
 			cfg.CRLFile = filepath.Join(dir, "ca.crl")
 		}
 	}

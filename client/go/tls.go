@@ -77,6 +77,9 @@ func readRevocationLists(path string) (lists []*x509.RevocationList, err error) 
 	if lists == nil {
 		return nil, errors.New("it has no PEM revocation list")
 	}
+	if len(lists) != strings.Count(string(text), "-----BEGIN ") { // Decode skips what is malformed
+		return nil, errors.New("it has a damaged revocation list")
+	}
 	return lists, nil
 }
 

@@ -91,6 +91,7 @@ end
 ---@param count integer
 ---@param dir string?  must not exist; nil: a temporary folder
 function cluster:create(count, dir)
+  posix.C.unsetenv 'FLOTILLA_CERTS' -- the demo does not encrypt
   local problem
   self.program, problem = posix.own_program()
   if problem then cli.fail(cli.FAILED, 'could not find this program: %s', problem) end
@@ -238,7 +239,6 @@ function cluster:run(line)
   local words = { 'flotilla' }
   for word in line:gmatch '[^ \t]+' do words[#words + 1] = word end
   posix.C.setenv('FLOTILLA_ENDPOINT', self:endpoints(), --[[ overwrite ]] 1)
-  posix.C.unsetenv 'FLOTILLA_CERTS' -- the demo does not encrypt
   -- `lock` and `elect` switch the reaping off, to get the exit code of their command.
   cli.finally(function() cli.primitive 'let_kernel_reap' end, cli.primitive, 'run_words', { words = words })
 end

@@ -200,13 +200,16 @@ struct flotilla_options {
     bool lazy; /* flotilla_open() does not connect: the first call does */
     /* For TLS: PEM files with this client's certificate, its private key, and the certificate of the cluster's
      * authority. Set all three, or none. With `user`, ca_file is enough. Without these files connections are not
-     * encrypted: nodes accept them only from their own machine, unless they have the option allow_remote. */
+     * encrypted: nodes accept them only from their own machine, unless they have the option allow_remote.
+     * If ca_file is NULL and $FLOTILLA_CERTS names a directory, the options for TLS and the login that are not set come
+     * from its files and from the environment, as for the command line. ca_file "" ignores that variable. */
     const char *cert_file, *key_file, *ca_file;
     /* Name and password of a user of the cluster, to log in without a certificate. ca_file must be set too: the
      * password is sent only to nodes whose certificate that authority has signed. */
     const char *user, *password;
     /* For TLS: PEM file with revocation lists (CRL) of the authority in ca_file. A server is refused if its certificate
-     * is on a list. The file is read again when it has changed. An expired list is still used. NULL: no lists. */
+     * is on a list. The file is read again when it has changed. An expired list is still used. While the file is
+     * missing or damaged, no connection is made. NULL: no lists. */
     const char *crl_file;
     /* For TLS: the common names in the certificates of nodes, as in their option tls.node_names: separated by commas,
      * with * for any characters. A server with another name is refused. NULL: every certificate for servers counts. */

@@ -27,7 +27,7 @@ async def open_scope(kind: type[Engine], *, namespace: str, timeout: float, exac
         texts["endpoint"] = os.environ.get("FLOTILLA_ENDPOINT") or None
     for name, text in texts.items():
         if text is not None:  # paths are absolute, because the files are also opened later
-            text = os.fsencode(os.path.abspath(text)) if name.endswith("_file") else text
+            text = os.fsencode(os.path.abspath(text)) if text and name.endswith("_file") else text
             setattr(options, name, c_text(name, text))
     scope, server = Scope(Handle(kind, options), settings, _DEFAULT_NAMESPACE), _c.Server()
     try:

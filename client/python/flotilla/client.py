@@ -24,7 +24,8 @@ def connect(endpoint: str | None = None, *, namespace: str = "default", timeout:
             prefer_nearest: bool = False) -> "Client":
     """Connects to "host:port,host:port"; by default to $FLOTILLA_ENDPOINT, else 127.0.0.1:7700.
 
-    `timeout` is the deadline of each call in seconds, including its retries.
+    `timeout` is the deadline of each call in seconds, including its retries. Without `ca_file`,
+    the certificates are those in $FLOTILLA_CERTS, if that is set.
     """
     return Client(AsyncClient(finish(open_scope(ThreadEngine, **locals()))))
 

@@ -1,5 +1,5 @@
 // The options of connect() and of single calls.
-import { existsSync } from 'node:fs';
+import { lstatSync } from 'node:fs';
 
 /** Durations are in milliseconds. */
 export interface ConnectOptions {
@@ -48,6 +48,15 @@ export function checkOptions(options: unknown, names: readonly string[]): void {
 export const CALL_OPTIONS = ['timeout', 'signal'];
 const TLS_OPTIONS = ['caFile', 'certFile', 'keyFile', 'crlFile', 'nodeNames', 'user', 'password'];
 
+/** A revocation list that cannot be read must cause an error, so only its certain absence counts. */
+function mayExist(path: string): boolean {
+  try {
+    return lstatSync(path, { throwIfNoEntry: false }) !== undefined;
+  } catch {
+    return true;
+  }
+}
+
 /** @internal Checks the options, and completes them from the variables that the command line reads. */
 export function withEnvironment(given: ConnectOptions): ConnectOptions {
   checkOptions(given, ['endpoints', 'namespace', 'clusterId', ...TLS_OPTIONS, ...CALL_OPTIONS]);
@@ -59,7 +68,7 @@ export function withEnvironment(given: ConnectOptions): ConnectOptions {
   if (options.user !== undefined) options.password ??= variable('FLOTILLA_PASSWORD');
   if (certs === undefined || options.caFile !== undefined) return options;
   options.caFile = `${certs}/ca.crt`;
-  if (existsSync(`${certs}/ca.crl`)) options.crlFile ??= `${certs}/ca.crl`;
+  if (mayExist(`${certs}/ca.crl`)) options.crlFile ??= `${certs}/ca.crl`;
   if ((options.user ?? options.certFile ?? options.keyFile) !== undefined) return options;
   return { ...options, certFile: `${certs}/user.crt`, keyFile: `${certs}/user.key` };
 }

@@ -22,7 +22,10 @@ export function isNumericAddress(address: string): boolean {
 
 export class Transport {
   #context: tls.SecureContext | undefined;
+  #authorities = '';
   #revocation: [trusted: X509Certificate[], lists: string[]] | undefined;
+  /** Why `#revocation` is outdated, so that no node is accepted. */
+  #listError: Error | undefined;
   readonly #nodeNames: RegExp[] | undefined;
 
   constructor(private readonly options: ConnectOptions) {
@@ -50,26 +53,44 @@ export class Transport {
     return tls.connect(options, onOpen).setNoDelay();
   }
 
-  /** Keeps the previous certificates if the files cannot be used, because they may be in the middle of a renewal. */
+  /**
+   * Keeps the previous certificates if the files cannot be used, because they may be in the middle of a renewal. The
+   * previous revocation lists are not kept: the new ones may name the node.
+   */
   #readFiles(): void {
+    const isFirst = this.#context === undefined;
+    const attempt = (step: () => void) => {
+      try {
+        step();
+        return undefined;
+      } catch (cause) {
+        const error = new FlotillaError('INVALID_ARGUMENT', `cannot use the TLS files: ${messageOf(cause)}`, { cause });
+        if (isFirst) throw error;
+        return error;
+      }
+    };
+    attempt(() => this.#readCertificates());
+    this.#listError = attempt(() => this.#readLists());
+  }
+
+  #readCertificates(): void {
     const read = (file?: string) => (file === undefined ? undefined : readFileSync(file));
-    const { caFile, certFile, keyFile, crlFile } = this.options;
-    try {
-      const files = { ca: read(caFile), cert: read(certFile), key: read(keyFile) };
-      if (!files.ca?.includes('CERTIFICATE-----'))
-        throw new Error(`caFile ${String(caFile)} has no certificate in PEM format: give ca.crt`);
-      const crl = read(crlFile)
-        ?.toString()
-        .split(/(?<=-----END X509 CRL-----)(?=.*-----BEGIN X509 CRL-----)/s);
-      if (crl) tls.createSecureContext({ crl }); // throws if a list is damaged
-      const trusted = crl && pemBlocks(String(files.ca), 'CERTIFICATE').map((pem) => new X509Certificate(pem));
-      const rules = { minVersion: 'TLSv1.3', allowPartialTrustChain: true } as const;
-      this.#context = tls.createSecureContext({ ...files, ...rules });
-      this.#revocation = trusted && [trusted, pemBlocks(crl.join(''), 'X509 CRL')];
-    } catch (cause) {
-      if (this.#context === undefined)
-        throw new FlotillaError('INVALID_ARGUMENT', `cannot use the TLS files: ${messageOf(cause)}`, { cause });
-    }
+    const { caFile, certFile, keyFile } = this.options;
+    const files = { ca: read(caFile), cert: read(certFile), key: read(keyFile) };
+    if (!files.ca?.includes('CERTIFICATE-----'))
+      throw new Error(`caFile ${String(caFile)} has no certificate in PEM format: give ca.crt`);
+    const rules = { minVersion: 'TLSv1.3', allowPartialTrustChain: true } as const;
+    this.#context = tls.createSecureContext({ ...files, ...rules });
+    this.#authorities = String(files.ca);
+  }
+
+  #readLists(): void {
+    if (this.options.crlFile === undefined) return;
+    const text = readFileSync(this.options.crlFile, 'utf8');
+    const crl = text.split(/(?<=-----END X509 CRL-----)(?=.*-----BEGIN X509 CRL-----)/s);
+    tls.createSecureContext({ crl }); // throws if a list is damaged
+    const trusted = pemBlocks(this.#authorities, 'CERTIFICATE').map((pem) => new X509Certificate(pem));
+    this.#revocation = [trusted, pemBlocks(text, 'X509 CRL')];
   }
 
   /** A node is recognized by its authority and key usage, not by its address. */
@@ -79,6 +100,7 @@ export class Transport {
     const name: unknown = (certificate.subject as Partial<tls.Certificate> | undefined)?.CN;
     if (this.#nodeNames && !this.#nodeNames.some((pattern) => typeof name === 'string' && pattern.test(name)))
       return new Error(`its name "${String(name)}" is not one of nodeNames`);
+    if (this.#listError) return this.#listError;
     try {
       if (this.#revocation) checkRevocation(certificate as tls.DetailedPeerCertificate, ...this.#revocation);
     } catch (error) {

@@ -80,7 +80,7 @@ async function runSteps(tx: flotilla.Transaction, steps: Request[]): Promise<obj
 }
 
 const operations: Record<string, (r: Request, options: flotilla.CallOptions) => unknown> = {
-  hello: () => ({ features: ['concurrent', 'cancel'] }),
+  hello: () => ({ features: ['concurrent', 'cancel', 'environment'] }),
   cancel: (r) => running.get(r.target)?.abort(),
   async connect(r, options) {
     const files = { caFile: r.ca_file, certFile: r.cert_file, keyFile: r.key_file };

@@ -319,7 +319,7 @@ static void do_request(struct driver *d, const json_t *r)
     if (d->db != NULL)
         flotilla_set_timeout(d->db, (uint32_t)number(r, "timeout_ms"));
     if (is(r, "hello"))
-        set(d, "features", json_array());
+        set(d, "features", json_pack("[s]", "environment"));
     else if (is(r, "connect"))
         do_connect(d, r);
     else if (is(r, "scan"))

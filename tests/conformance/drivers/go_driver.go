@@ -98,16 +98,18 @@ func (d *driver) handle(ctx context.Context, r *request, out *reply) (err error)
 	key, ttl := string(r.Key), time.Duration(r.TTLMs)*time.Millisecond
 	switch r.Op {
 	case "hello":
-		out.Features = []string{"concurrent", "cancel"}
+		out.Features = []string{"concurrent", "cancel", "environment"}
 	case "cancel":
 		if cancel, ok := d.running.Load(r.Target); ok {
 			cancel.(context.CancelFunc)()
 		}
 	case "connect":
-		d.db, err = flotilla.Connect(ctx, flotilla.Config{
-			Endpoints: strings.Split(r.Endpoints, ","), Namespace: r.Namespace, ClusterID: r.ClusterID,
-			CAFile: r.CAFile, CertFile: r.CertFile, KeyFile: r.KeyFile, User: r.User, Password: r.Password,
-		})
+		cfg := flotilla.Config{CAFile: r.CAFile, CertFile: r.CertFile, KeyFile: r.KeyFile, User: r.User, Password: r.Password}
+		if r.CAFile == "" {
+			cfg = flotilla.ConfigFromEnv()
+		}
+		cfg.Endpoints, cfg.Namespace, cfg.ClusterID = strings.Split(r.Endpoints, ","), r.Namespace, r.ClusterID
+		d.db, err = flotilla.Connect(ctx, cfg)
 	case "get":
 		value, err := d.db.Get(ctx, key)
 		out.Value = hexOf(value)

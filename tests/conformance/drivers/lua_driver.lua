@@ -38,7 +38,7 @@ end
 
 local requests = {}
 
-function requests.hello() return { features = {} } end
+function requests.hello() return { features = { 'environment' } } end
 
 function requests.connect(r)
   local handle = checked(flotilla.open {

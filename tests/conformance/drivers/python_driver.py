@@ -37,7 +37,7 @@ class Driver:
         return self.client.options(timeout=r["timeout_ms"] / 1000)
 
     async def hello(self, r: Json) -> Json:
-        return {"features": ["concurrent", "cancel"]}
+        return {"features": ["concurrent", "cancel", "environment"]}
 
     async def cancel(self, r: Json) -> None:
         if r["target"] in self.running:

@@ -55,11 +55,11 @@ class Stage:
         await proxy.start()
         return proxy
 
-    async def new_driver(self, needs: str | None = None) -> Driver:
+    async def new_driver(self, needs: str | None = None, **variables: str) -> Driver:
         """Starts a driver that has not connected yet. `needs` is a feature."""
         number = len(self.drivers) + 1
         driver = await Driver.start(self.setup.driver, self._log,
-                                    lambda text: self.log(f"client {number}: {text}"))
+                                    lambda text: self.log(f"client {number}: {text}"), variables)
         self.stack.push_async_callback(driver.close)
         self.drivers.append(driver)
         driver.features = (await driver.do("hello"))["features"]

@@ -6,6 +6,7 @@ In the cases, bytes are strings with one character for each byte, and 64-bit num
 import asyncio
 import contextlib
 import json
+import os
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import IO, Any
@@ -15,6 +16,7 @@ from .verdict import PATIENCE_S, Broken, Failed, require, short
 
 _BYTES = {"key", "value", "start", "end", "previous", "arguments", "result", "rows", "reads"}
 _NUMBERS = {"version", "expected", "delta", "token", "mark"}
+_LOGIN = {"FLOTILLA_CERTS", "FLOTILLA_NODE_NAMES", "FLOTILLA_USER", "FLOTILLA_PASSWORD"}
 _LINE_BYTES_MAX = 16 << 20
 _GRACE_S = 20  # a reply that is so much later than its deadline counts as a hang
 
@@ -71,11 +73,14 @@ class Driver:
         self._reader = asyncio.create_task(self._read_replies())
 
     @staticmethod
-    async def start(command: list[str], errors: IO[str], log: Callable[[str], None]) -> "Driver":
+    async def start(command: list[str], errors: IO[str], log: Callable[[str], None],
+                    variables: dict[str, str]) -> "Driver":
         pipe = asyncio.subprocess.PIPE
+        inherited = {name: value for name, value in os.environ.items() if name not in _LOGIN}
         try:
             return Driver(await asyncio.create_subprocess_exec(
-                *command, stdin=pipe, stdout=pipe, stderr=errors, limit=_LINE_BYTES_MAX), log)
+                *command, stdin=pipe, stdout=pipe, stderr=errors, limit=_LINE_BYTES_MAX,
+                env=inherited | variables), log)
         except OSError as error:
             raise Broken(f"could not start the driver: {error}") from None
 
