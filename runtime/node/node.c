@@ -225,6 +225,8 @@ static void rejected(struct node *n, err_t rc, const char *why)
         return;
     logger_error(n->log, "the cluster refuses this store: it stops", logger_text("reason", why));
     snprintf(n->failure, sizeof n->failure, "the cluster refuses this store: %s", why);
+    if (removed && node_store_check_says_removed(why))
+        node_store_check_erase_key(n);
     n->parts->removed = removed;
     n->parts->outdated = rc == ERR_DATA_LOSS;
     if (removed && (n->state == NODE_SERVING || n->state == NODE_DRAINING)) {

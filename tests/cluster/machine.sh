@@ -110,6 +110,8 @@ removed_process=$(process_of "$tmp/disk")
 kill -STOP "$pid"
 run 0 "$f" store remove "$second"
 until_does has_ended "$removed_process"
+run 1 test -e "$tmp/disk/tls/ca.key"
+run 0 test -e "$tmp/data/tls/ca.key"
 kill -TERM "$pid"
 kill -CONT "$pid"
 # The first store learns of the removal with a heartbeat. Until it has saved that, the lower number is refused.

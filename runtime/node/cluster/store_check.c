@@ -6,6 +6,7 @@
 #include "base/must.h"
 #include "pd_client.h"
 #include "node_int.h"
+#include "tls/own_certificate.h"
 
 enum {
     /* The first stores have the lowest ids, and there are at most so many of them. */
@@ -176,6 +177,20 @@ static err_t check_directory(uint64_t store, uint64_t known_incarnation, uint64_
 bool node_store_check_says_removed(const char *message)
 {
     return strstr(message, REMOVED) != NULL;
+}
+
+void node_store_check_erase_key(const struct node *n)
+{
+    struct tls_directory d;
+    struct err e = { 0 };
+    tls_directory_paths(n->config.data_dir, &d);
+    if (!tls_directory_can_sign(n->env, &d))
+        return;
+    if (env_remove(n->env, d.authority_key, &e) == ERR_OK &&
+        env_dir_sync(n->env, d.path, &e) == ERR_OK)
+        logger_info(n->log, "this removed store has deleted the key of the CA");
+    else
+        logger_error(n->log, "the key of the CA could not be deleted: delete it", logger_err(&e));
 }
 
 /* Only stores check whether a data directory is an older copy. A gateway must not: an administrator may restore the

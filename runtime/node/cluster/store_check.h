@@ -40,3 +40,5 @@ uint64_t node_store_check_foreign_count(const struct node_store_check *w);
 /* Returns true if the message of a refused hello says that the store was removed. The code cannot say so: earlier
  * versions stop only after ERR_ALREADY_EXISTS. */
 bool node_store_check_says_removed(const char *message);
+/* Deletes the key of the cluster's CA. Call it when this store was removed: its disk may leave the operator's hands. */
+void node_store_check_erase_key(const struct node *n);
