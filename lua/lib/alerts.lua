@@ -91,6 +91,9 @@ local function check_node(add, node)
     add('warning', ('Writes are stopped for a switchover since %s.'):format(node.writes_stopped),
       'Promote the standby, and retire this cluster. Only if no standby was promoted, undo the stop:', 'help backup resume-writes')
   end
+  if is_set(node.redis_conflict) then
+    add('error', node.redis_conflict .. '.', 'Clients get other data there. Set redis.databases to the same list on all nodes.')
+  end
   check_certificates(add, node)
   if node.called_by_other_cluster then
     add('error', 'Another cluster keeps calling this node. The log has its addresses.',

@@ -77,4 +77,10 @@ for channel in +switch-master +sdown +sentinel +replica-reconf-done +slave-recon
     run 0 on 0 eval "$announce" 0 $channel && says 'NOPERM only nodes'
     run 0 on 0 fcall announce 0 $channel && says 'NOPERM only nodes'
 done
+
+case_of 'a node on which a database is another namespace'
+cluster_kill 3
+sed -i "s/'other'/'third'/" "$tmp/3.lua"
+cluster_start 3 || die 'node 3 did not start again'
+until_says 'Redis database 1 is the namespace' "$f" cluster alerts
 finish

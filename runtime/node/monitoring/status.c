@@ -5,6 +5,7 @@
 
 #include "cluster/write_stop.h"
 #include "parts.h"
+#include "redis/redis.h"
 
 /* by enum node_state */
 static const char *const states[] = { "opening", "serving", "draining", "drained", "failed" };
@@ -61,6 +62,8 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
     }
     if (n->pd_client != NULL && node_pd_client_policy_error(n->pd_client)[0] != '\0')
         value_set_text(v, "policy_fails", node_pd_client_policy_error(n->pd_client));
+    if (n->parts->redis != NULL && node_redis_conflict(n->parts->redis).len > 0)
+        value_put_bytes(value_set(v, "redis_conflict"), node_redis_conflict(n->parts->redis));
     const struct value *revision =
         n->pd_client != NULL ? node_pd_client_metadata(n->pd_client)->revision : NULL;
     if (revision != NULL)

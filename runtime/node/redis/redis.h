@@ -23,6 +23,8 @@ struct node_redis *node_redis_new(struct node *n, struct node_txn *txn,
 /* Accepts clients at the option redis.address. Errors as for env_listen(). */
 MUST_USE err_t node_redis_listen(struct node_redis *r, struct err *e);
 const char *node_redis_address(const struct node_redis *r); /* "": it does not listen */
+/* Says which node has another namespace for one of this node's databases; empty: none. Valid until the next turn. */
+struct bytes node_redis_conflict(const struct node_redis *r);
 /* Begins a round of lua/lib/sentinel.lua, which describes the two facts. Call it each second, and when the node
  * begins to stop. */
 void node_redis_run_sentinel(struct node_redis *r, bool has_quorum, bool has_local_keys);

@@ -70,7 +70,7 @@ static void send_reports(struct node_redis *r)
 
 /* ---- Rounds ---- */
 
-static struct bytes node_redis_conflict(const struct node_redis *r)
+struct bytes node_redis_conflict(const struct node_redis *r)
 {
     return value_get_bytes(r->sentinel.outcome, "conflict", BYTES(""));
 }
