@@ -40,12 +40,20 @@ is ''
 case_of 'a slow command has its user'
 http=$(sed -n 's/^ready.*http on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$tmp/1.ready")
 [ -n "$http" ] || die 'the store does not say where it serves HTTP'
-slow_users() {
-    "${redis[@]}" eval 'while true do end' 0 >/dev/null # ends with its budget
-    curl --noproxy '*' -sS --max-time 60 --cacert "$tmp/ca/ca.crt" --cert "$tmp/anna/user.crt" --key "$tmp/anna/user.key" \
-        "https://$http/api/cluster" | jq -r '.slow[] | select(.procedure == ".redis") | .user'
+# slow_as USER: prints the users and keys of slow commands.
+slow_as() {
+    "${redis[@]}" eval 'while true do end' 1 session >/dev/null # ends with its budget
+    curl --noproxy '*' -sS --max-time 60 --cacert "$tmp/ca/ca.crt" --cert "$tmp/$1/user.crt" --key "$tmp/$1/user.key" \
+        "https://$http/api/cluster" | jq -r '.slow[]? | select(.procedure == ".redis") | .user + " " + .key'
 }
-until_says shop slow_users
+until_says 'shop redis:session' slow_as anna
+
+case_of 'an operator sees its key only with the right to read it'
+run 0 "$f" user grant other operate
+until_says 'shop redis:(hidden)' slow_as other
+[[ $out != *session* ]] || failed "it sees $out"
+run 0 "$f" user grant other read -n redis --prefix sess
+until_says 'shop redis:session' slow_as other
 
 case_of 'the rows of a lost gateway disappear'
 until_says profile "$f" top -o raw

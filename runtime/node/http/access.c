@@ -114,6 +114,13 @@ static struct env_peer peer_of(const struct http_caller *caller)
     return peer;
 }
 
+struct bytes http_access_user(const struct http_caller *caller)
+{
+    const struct env_peer *peer = &caller->peer;
+    return caller->has_password ? caller->login.name
+                                : BYTES(peer->is_node || peer->is_gateway ? "" : peer->name);
+}
+
 void http_access_append_name(const struct http_caller *caller, struct buf *out)
 {
     const struct env_peer peer = peer_of(caller);

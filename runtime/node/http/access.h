@@ -49,6 +49,8 @@ struct http_caller {
 void http_access_log_in(struct node *n, struct http_caller *caller);
 /* Returns true if the caller has shown neither a certificate nor a password. */
 bool http_access_is_anonymous(const struct http_caller *caller);
+/* Returns the name of the user; empty for a node, and for a caller without a name. */
+struct bytes http_access_user(const struct http_caller *caller);
 /* Appends the name of the user; nothing for a caller without one. */
 void http_access_append_name(const struct http_caller *caller, struct buf *out);
 /* Checks the rights of a caller. If it has a password, http_access_log_in() must have accepted that first.

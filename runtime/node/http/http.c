@@ -297,7 +297,8 @@ static enum MHD_Result handle_page(struct node_http *h, struct http_call *call)
     bool is_refreshed = call->state == ANSWERED; /* this is the second call for the request */
     if (!is_refreshed && web_is_outdated(h->web, path) && !is_loop_silent(h))
         return http_call_refresh_page(call) ? MHD_YES : answer_refusal(call);
-    struct web_response page = web_answer(h->web, path, call->arguments);
+    struct web_response page =
+        web_answer(h->web, path, call->arguments, http_access_user(&call->caller));
     enum MHD_Result ok = answer_page(call->connection, &page);
     buf_free(&page.json);
     return ok;

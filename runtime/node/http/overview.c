@@ -2,7 +2,9 @@
 
 #include <stdlib.h>
 
+#include "access/access.h"
 #include "access/misuse.h"
+#include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
@@ -67,6 +69,19 @@ static void add_namespace(void *user, const struct storage_namespace *ns)
     value_set_number(v, "slots", 1u << ns->mode.slots.bits);
 }
 
+/* Lists the users who may see both the page and the key of a request. */
+static void put_readers(const struct node *n, const struct slow_request *r, struct value *v)
+{
+    const struct pd_users *users = &node_pd_client_metadata(n->pd_client)->users;
+    if (users->count == 0 || r->key_len == 0)
+        return;
+    struct value *readers = value_set_list(v, "readers");
+    for (const struct pd_user *u = users->items; u < users->items + users->count; u++)
+        if ((u->rights & (PD_RIGHT_OPERATE | PD_RIGHT_ADMIN)) != 0 &&
+            node_access_may_read(n, u, load_u32_be(r->key), bytes_from(r->key + 4, r->key_len - 4)))
+            value_put_bytes(value_add(readers), u->name);
+}
+
 static void put_slow_requests(struct node *n, struct value *list)
 {
     const struct slow_request *r;
@@ -82,6 +97,7 @@ static void put_slow_requests(struct node *n, struct value *list)
         value_set_text(v, "trace", r->trace);
         value_set_text(v, "procedure", r->procedure);
         value_put_bytes(value_set(v, "key"), bytes_from(r->key, r->key_len));
+        put_readers(n, r, v);
     }
 }
 

@@ -121,16 +121,34 @@ static void put_stores(struct value *list, const struct web_view *view)
     }
 }
 
-/* Lists the slow requests of this node, with their keys as text. */
+static bool may_see_key(const struct web_view *view, const struct value *request)
+{
+    const struct value *readers = value_get(request, "readers");
+    for (size_t i = 0; readers != NULL && i < readers->count; i++)
+        if (bytes_equal(buf_bytes(&readers->items[i].bytes), view->user))
+            return true;
+    return readers == NULL || view->user.len == 0;
+}
+
+/* Lists the slow requests of this node, with their keys as text. Of a key that the user may not read, only the
+ * namespace is shown. */
 static void put_slow_requests(struct value *list, const struct web_view *view)
 {
     const struct value *slow = value_get(view->node, "slow");
     value_put_list(list);
     for (size_t i = 0; slow != NULL && i < slow->count; i++) {
-        struct value *v = value_add(list);
+        const struct value *request = &slow->items[i];
+        struct value *v = value_add_map(list);
         struct buf text = { 0 };
-        value_put_copy(v, &slow->items[i]);
-        web_request_key_text(web_namespaces(view), value_get_bytes(v, "key", BYTES("")), &text);
+        for (size_t k = 0; k < request->count; k++)
+            if (!bytes_equal(buf_bytes(&request->keys[k]), BYTES("readers")))
+                value_put_copy(value_set_bytes(v, buf_bytes(&request->keys[k])),
+                               &request->items[k]);
+        struct bytes key = value_get_bytes(v, "key", BYTES(""));
+        bool is_hidden = !may_see_key(view, request);
+        key.len = is_hidden ? sizeof(uint32_t) : key.len;
+        web_request_key_text(web_namespaces(view), key, &text);
+        must_append(&text, BYTES(is_hidden ? "(hidden)" : ""));
         value_put_bytes(value_set(v, "key"), buf_bytes(&text));
         buf_free(&text);
     }

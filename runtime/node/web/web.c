@@ -122,13 +122,14 @@ static void put_error(struct value *map, const char *name, const char *message)
 
 /* Answers a path that begins with /api/. Returns the HTTP status. */
 static unsigned answer_api(struct web *w, const char *path, const struct value *arguments,
-                           struct value *ret)
+                           struct bytes user, struct value *ret)
 {
     struct err e = { 0 };
     struct web_view view = { .cluster = w->parts[WEB_CLUSTER].value,
                              .node = w->parts[WEB_NODE].value,
                              .heat = w->parts[WEB_HEAT].value,
-                             .cluster_age_ms = age_ms(w, WEB_CLUSTER) };
+                             .cluster_age_ms = age_ms(w, WEB_CLUSTER),
+                             .user = user };
     unsigned code = 200;
     if (view.node == NULL) {
         put_error(ret, "UNAVAILABLE", "the node has just started: try again");
@@ -163,7 +164,8 @@ static const char *content_type_of(const char *name)
                                       : "text/html; charset=utf-8";
 }
 
-struct web_response web_answer(struct web *w, const char *path, const struct value *arguments)
+struct web_response web_answer(struct web *w, const char *path, const struct value *arguments,
+                               struct bytes user)
 {
     struct web_response r = { .code = 404, .type = "application/json" };
     const char *name = strcmp(path, "/") == 0 ? "index.html" : path + 1;
@@ -182,7 +184,7 @@ struct web_response web_answer(struct web *w, const char *path, const struct val
     }
     struct value *v = value_new(VALUE_NIL);
     take_parts(w);
-    r.code = answer_api(w, path, arguments, v);
+    r.code = answer_api(w, path, arguments, user, v);
     if (value_to_json(v, /* pretty */ false, &r.json) != ERR_OK)
         r.code = 500;
     value_free(v);

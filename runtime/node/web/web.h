@@ -38,8 +38,9 @@ struct web_response {
 };
 /* Answers a request for the web page or for a path under /api/, and 404 for all other paths. (http.c itself handles
  * /metrics, /healthz, /readyz and /assertions.) `arguments`: a map of the URL's query parameters, as texts. A parameter
- * that occurs twice has the value nil. */
-struct web_response web_answer(struct web *web, const char *path, const struct value *arguments);
+ * that occurs twice has the value nil. `user`: who asks; empty: one who has all rights. */
+struct web_response web_answer(struct web *web, const char *path, const struct value *arguments,
+                               struct bytes user);
 
 /* Returns true if a request with this `Host` header may read cluster data. `host` NULL: the request has no such header.
  *

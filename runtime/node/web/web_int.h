@@ -11,7 +11,8 @@ struct web_view {
     const struct value *node;    /* never NULL */
     const struct value *heat;    /* NULL: none yet */
     uint64_t cluster_age_ms;     /* since the last answer of the PD leader */
-    bool up_to_date; /* false: the PD leader does not answer, so `cluster` is old or NULL */
+    bool up_to_date;   /* false: the PD leader does not answer, so `cluster` is old or NULL */
+    struct bytes user; /* as for web_answer() */
 };
 
 /* ---- Regions (regions.c) ---- */

@@ -76,7 +76,7 @@ static void fixture_free(struct fixture *f)
 static void ask(struct fixture *f, const char *path)
 {
     struct err e = { 0 };
-    struct web_response r = web_answer(f->web, path, f->arguments);
+    struct web_response r = web_answer(f->web, path, f->arguments, BYTES(""));
     value_free(f->answer);
     f->answer = NULL;
     f->code = r.code;
@@ -622,12 +622,13 @@ TEST(web_is_shown_under_names_of_this_node_alone)
 TEST(web_serves_its_files)
 {
     struct fixture f = fixture_new();
-    struct web_response page = web_answer(f.web, "/", f.arguments);
+    struct web_response page = web_answer(f.web, "/", f.arguments, BYTES(""));
     CHECK_EQ(page.code, 200);
     CHECK_STR(page.type, "text/html; charset=utf-8");
-    CHECK_STR(web_answer(f.web, "/page.js", f.arguments).type, "text/javascript; charset=utf-8");
-    CHECK_EQ(web_answer(f.web, "/../http.c", f.arguments).code, 404);
-    CHECK_EQ(web_answer(f.web, "/nothing", f.arguments).code, 404);
+    CHECK_STR(web_answer(f.web, "/page.js", f.arguments, BYTES("")).type,
+              "text/javascript; charset=utf-8");
+    CHECK_EQ(web_answer(f.web, "/../http.c", f.arguments, BYTES("")).code, 404);
+    CHECK_EQ(web_answer(f.web, "/nothing", f.arguments, BYTES("")).code, 404);
     CHECK(!web_is_outdated(f.web, "/"));
     CHECK(web_is_outdated(f.web, "/api/cluster"));
     fixture_free(&f);
