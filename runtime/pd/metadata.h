@@ -49,6 +49,8 @@ struct pd_metadata {
     size_t namespace_count;
     const struct storage_namespace **named; /* all but the dropped ones whose names are free */
     size_t named_count;
+    uint32_t *locked; /* the ids of the namespaces that have a lock (base/restore_mark.h) */
+    size_t locked_count;
     struct pd_users users;
     bool users_known; /* false: the list of users has not been received yet */
     /* Grows whenever `users` is replaced. Pointers to the former users are invalid then. */
@@ -106,6 +108,8 @@ const struct storage_namespace *pd_metadata_find_namespace(const struct pd_metad
                                                            uint32_t id);
 const struct storage_namespace *pd_metadata_find_namespace_by_name(const struct pd_metadata *m,
                                                                    struct bytes name);
+/* Returns true if a restore keeps clients out of the namespace. */
+bool pd_metadata_is_locked(const struct pd_metadata *m, uint32_t id);
 
 struct pd_region_location {
     uint64_t id, leader_store; /* `leader_store` 0: not known */

@@ -194,8 +194,8 @@ run 0 "$f" namespace list
 case $out in *restoring-*) failed 'a file that is not whole was restored in part' ;; esac
 run 1 bash -c "cat '$tmp/cut' | '$f' restore -"
 errs 'run it again'
-run 0 "$f" kv scan
-says 'is being restored'
+run '3|4' "$f" kv scan --timeout 500
+errs 'is being restored'
 run 0 "$f" namespace list
 says 'restoring-events'
 unfinished=$(grep -o 'restoring-events-[0-9a-f]*' <<<"$out" | head -1)
@@ -243,7 +243,8 @@ case_of 'a lua_dir whose scripts are of an earlier version'
 cp -r lua "$tmp/lua"
 sed -i "s/'user.export'/'user.other'/; s/'recover.inspect'/'recover.other'/" "$tmp"/lua/admin/{user,recover}.lua
 node_new "$tmp/two" "$storage policy = { lua_dir = '$tmp/lua' }," && node_start || die 'the node did not start'
-run 0 "$f" backup create "$tmp/own"
+run 1 "$f" backup create "$tmp/own"
+errs own.incomplete
 errs "has no users: there is no verb 'user.export'"
 run 3 "$f" recover --lost 2
 errs 'lua_dir has outdated scripts: delete its admin.lua'

@@ -56,6 +56,10 @@ run 0 "$f" restore "$tmp/all" --namespace orders --as orders-old
 run 0 "$f" kv get -n orders-old order/1 && is "$secret"
 run 0 "$f" kv put -n orders-old order/2 "$secret"
 is_only_in_europe
+run 0 "$f" backup create "$tmp/copy"
+run 0 "$f" restore "$tmp/copy" --namespace orders-old --as orders-older
+run 0 "$f" admin namespace.list -o json && says '"orders orders-old"'
+is_only_in_europe
 
 case_of 'an existing namespace has no origin, so it gets no such copy'
 run 0 "$f" namespace create scratch
@@ -67,6 +71,7 @@ case_of 'what would lock out the operator, or leak, is refused before anything c
 site second us eu
 run 1 as eve restore "$tmp/all"
 errs 'not an administrator' && errs --without-users
+run 1 "$f" restore "$tmp/all" --certs '' && errs --without-users
 run 1 "$f" restore "$tmp/all" --namespace orders
 errs 'rule eu of the backup forbids store 1 for the rows of "orders"' && errs --ignore-rules
 is_unchanged
@@ -75,6 +80,7 @@ case_of 'an interrupted restore has the users and rules already'
 run 1 bash -c "head -c -50 '$tmp/all' | '$f' restore -"
 run 3 as eve namespace create mine && errs 'may not create'
 run 0 "$f" policy diff "$tmp/policy"
+run '3|4' "$f" kv get eu/1 --timeout 500 && errs 'is being restored'
 
 case_of 'and ends with the rights, revocations and places of the first cluster'
 run 0 "$f" restore "$tmp/all"
@@ -100,9 +106,12 @@ run 1 "$f" user show shop
 run 0 "$f" cert revoked && says thief
 run 1 "$f" restore "$tmp/all" --users && errs 'has users already'
 
-case_of 'a backup whose rule wants more stores and zones'
+case_of 'a backup whose rules want more stores and zones, and have a flaw that a push refuses'
 rule own zones "voters = 3, isolate = 'zone'"
-run 0 "$f" policy push "$tmp/own" --yes --no-preview
+rule own odd "scope = { namespace = 'orders' }, may_hold = function(store) return store.labels.area end"
+run 1 "$f" policy push "$tmp/own" --yes --no-preview
+files=$(for name in eu zones odd; do printf '{"name":"rules/%s.lua","text":"%s"},' $name "$(<"$tmp/own/rules/$name.lua")"; done)
+run 0 "$f" admin policy.push "files=[${files%,}]" 'params={}' restored=true
 run 0 "$f" backup create "$tmp/zones"
 
 case_of 'is restored on one store'

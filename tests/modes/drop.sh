@@ -38,18 +38,21 @@ is one
 run 0 "$f" namespace list -o json
 is "$namespaces"
 
-case_of 'writes after the check stay, also when the restore is interrupted and repeated'
+case_of 'a namespace serves no request until it has all rows, or the restore is abandoned'
 run 0 "$f" -n strong kv delete k
 run 0 "$f" -n strong kv delete --cas v
-mkfifo "$tmp/pipe"
-exec 3<>"$tmp/pipe"
-head -c -20 "$tmp/backup" >&3 # without its end, so the restore waits
-"$f" restore - -n strong <"$tmp/pipe" 3>&- 2>"$tmp/restore.log" &
-restore=$!
-until_says restoring-strong "$f" namespace list
-run 0 "$f" -n strong kv put k newer
-exec 3>&-
-wait $restore && failed 'the restore of half a backup has succeeded'
+is_closed() { [[ $("$f" -n strong "$@" --timeout 500 2>&1) == *'is being restored'* ]]; }
+# abandon_lock: the namespace is open again, as after an interrupted restore by release 0.7
+abandon_lock() { run 0 "$f" namespace drop "$("$f" namespace list | grep -o 'restoring-into-[0-9a-f]*')" --yes; }
+run 1 bash -c "head -c -20 '$tmp/backup' | '$f' restore - -n strong"
+for node in 1 2 3 4; do until_does is_closed kv get k -e "127.0.0.1:${cluster_ports[node]}"; done
+run 0 is_closed kv scan
+run 0 is_closed kv put k early
+run 0 is_closed kv delete --prefix k
+abandon_lock
+
+case_of 'writes between two attempts stay'
+until_does "$f" -n strong kv put k newer
 run 0 "$f" restore "$tmp/backup" -n strong
 run 0 "$f" -n strong kv get k -o raw
 is newer
@@ -60,8 +63,8 @@ case_of 'a repeated restore that finds all rows written removes the namespace of
 run 0 "$f" -n strong kv delete k
 run 0 "$f" -n strong kv delete --cas v
 "$f" restore - -n strong < <(head -c -20 "$tmp/backup") 2>/dev/null
-until_says restoring-strong "$f" namespace list
-run 0 "$f" -n strong kv put k newer
+abandon_lock
+until_does "$f" -n strong kv put k newer
 run 0 "$f" kv put 'flotilla: this namespace is being restored' "$id has all rows: run it again (1 1)"
 run 0 "$f" restore "$tmp/backup"
 run 0 "$f" namespace list -o json

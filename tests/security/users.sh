@@ -205,8 +205,7 @@ until_does bob backup create "$tmp/backup"
 run 3 bob restore "$tmp/backup" --namespace orders --as copy
 run 0 anna backup show "$tmp/backup" -o json
 says '"users": 2'
-run 1 anna restore "$tmp/backup" --users
-errs 'has users already'
+run 0 anna restore "$tmp/backup" --users # it has these users already
 run 0 anna audit list --limit 100 -o raw
 says user.export
 

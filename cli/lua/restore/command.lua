@@ -16,15 +16,15 @@ local OF_STANDBY = { 'follow', 'promote', 'alert-after', 'as-is', 'stopped-at', 
 local function restore_users(head)
   local saved = users.parse(head.users)
   if not saved[1] then cli.fail(cli.NO, 'the backup has no users') end
-  local present = users.in_cluster(saved)
-  if present == 'own' then
-    cli.fail(cli.NO, 'the cluster has users already, which differ from those of the backup. To replace them, remove them first with '
+  local present, lacks_only_grants = users.in_cluster(saved)
+  if present == 'own' and not lacks_only_grants then
+    cli.fail(cli.NO, 'the cluster has users already, which differ from those of the backup. To replace them, first remove them with '
       .. '`flotilla cluster open`')
   end
-  local _, missing = users.import({ users = saved, replace = present == 'saved' or nil }, {})
+  local _, missing = users.import({ users = saved, replace = present ~= 'none' or nil }, {})
   cli.note(('flotilla restore: %d users. From now on every node checks its clients\n'):format(#saved))
   if missing[1] then
-    cli.fail(cli.NO, 'the users lack their rights to namespaces that do not exist: restore %s, and run this again',
+    cli.fail(cli.NO, 'the users lack their rights to namespaces that do not exist: restore or create %s, and run this again',
       table.concat(missing, ', '))
   end
 end
@@ -88,7 +88,10 @@ local function restore(given, backup)
   if given.policy then return restore_policy(backup.head, given) end
   if given.users then return restore_users(backup.head) end
   local plan = require 'restore.steps'(given, backup)
-  if not given.namespace then mention_the_rest(backup.head, plan) end
+  if given.namespace then return end
+  local classes = policy.revision_of(backup.head).event_classes or ''
+  if classes ~= '' then cli.call('backup.restore_event_classes', { classes = classes }) end
+  mention_the_rest(backup.head, plan)
 end
 
 ---@param given table  the options, and in `with` the names of the files

@@ -244,7 +244,7 @@ local function find_pending(ids, ignores_rules)
   local is_wanted, newest = {}, 1
   for _, id in ipairs(ids) do is_wanted[id], newest = true, math.max(newest, id) end
   local pending = cli.call('policy.pending', { namespace = newest })
-  if pending.waits_for or not pending.warning then return pending.waits_for, pending.regions end
+  if pending.waits_for then return pending.waits_for, pending.regions end
   for _, namespace in ipairs(cli.call 'namespace.list') do -- a rule that cannot hold may still have replicas to move
     local misplaced = is_wanted[namespace.id] and cli.ask('namespace.misplaced', { name = namespace.name }) or {}
     if misplaced.is_stuck and ignores_rules then

@@ -62,7 +62,7 @@ local function plan_rules(plan, head, namespaces)
   if policy.has_rules(saved) and not policy.is_same(saved, future) then obeyed[1] = saved end
   if policy.has_rules(future) and lacks_origin then obeyed[#obeyed + 1] = future end
   local why = (obeyed[1] or policy.has_rules(future)) and placement.find_leak(namespaces, own, future, obeyed) or nil
-  return why and why .. '\nto restore the rows without the rules of the backup, wherever they land, give --ignore-rules'
+  return why and why .. '\nto restore the rows wherever they land, give --ignore-rules'
 end
 
 --- Works out what a restore must do first, and whether it may begin.
@@ -87,9 +87,6 @@ function protection.apply_users(plan, names)
   local result, missing = users.import(plan.import, names)
   plan.import.replace = plan.import.replace or plan.import.users[1] and not plan.keeps_users or nil
   if missing[1] then cli.warn('the rights to these namespaces are left out, because they do not exist: %s', table.concat(missing, ', ')) end
-  if result.left_out then
-    cli.warn('these revocations are left out, because they would cut off a store: %s', table.concat(result.left_out, ', '))
-  end
   return result
 end
 

@@ -4,9 +4,11 @@
 --
 -- 1. Nothing changes until all checks have passed.
 -- 2. Backups leave out a namespace that has the property `restoring`. One log entry gives all of them their final names.
--- 3. An interrupted restore that is run again continues. A row that is written twice changes nothing.
+-- 3. A namespace that has its final name from the start serves no request until it has all rows (lock.lua).
+-- 4. An interrupted restore that is run again continues. A row that is written twice changes nothing.
 
 local cli = require 'cli'
+local lock = require 'restore.lock'
 local marks = require 'restore.mark'
 local native = require 'repository.native'
 local protection = require 'restore.protection'
@@ -75,6 +77,24 @@ local function find_written(r, present)
   return r.mark:says_all_written(ids) and ids or nil
 end
 
+--- Names the namespaces of other restores. They are not removed, because those may still run.
+---@param r restore.Run
+---@param namespaces table[]  the result of namespace.list
+local function warn_of_others(r, namespaces)
+  local is_own = {}
+  for _, target in ipairs(r.targets) do
+    is_own[targets.temporary_name(target)], is_own[lock.name_of(target) or ''] = true, true
+    if target.outdated then is_own[target.outdated.name] = true end
+  end
+  for _, namespace in ipairs(namespaces) do
+    if namespace.name == 'flotilla-standby' then return end -- the later ones are a standby's data
+    if namespace.restoring and not is_own[namespace.name] then
+      cli.warn('the namespace "%s" belongs to another restore, which has not ended: run that one again with its backup, or remove it '
+        .. 'with flotilla namespace drop', namespace.name)
+    end
+  end
+end
+
 --- Finds what the cluster has of the targets, and fails if one cannot be restored.
 ---@param r restore.Run
 local function look(r)
@@ -85,7 +105,7 @@ local function look(r)
     check_version(r, target)
     targets.find_generation(target, present, r.version)
   end
-  cli.finally(function() targets.warn_of_others(r.targets, namespaces) end, function()
+  cli.finally(function() warn_of_others(r, namespaces) end, function()
     local is_continued = r.default and r.mark:read(r.default)
     local written = is_continued and find_written(r, present) or nil
     for i, target in ipairs(r.targets) do
@@ -128,10 +148,10 @@ end
 
 -- ---- Preparing ----
 
---- Sets the mark, and waits until every other restore has read it and ended. Then the sequence numbers of this one are greater.
+--- Waits until every other restore has read the new mark and ended, and the nodes have heard of the locks. Then the sequence
+--- numbers of this restore are greater than those of an earlier attempt.
 ---@param r restore.Run
 local function take_over(r)
-  r.mark:set(marks.NOT_WHOLE)
   cli.sleep(TAKE_OVER_MS)
   read_clock(r)
 end
@@ -143,7 +163,8 @@ local function mark_temporary(r)
     if targets.has_raw_keys(target) then
       r.mark:read(target)
       if not r.mark.target then return end
-      if target.is_continued then take_over(r) else r.mark:set(marks.NOT_WHOLE) end
+      r.mark:set(marks.NOT_WHOLE)
+      if target.is_continued or target.fills then take_over(r) end
       return
     end
   end
@@ -240,6 +261,7 @@ local function finish(r)
   end
   if renames[1] then native.request('RestoreEnd', { namespaces = renames }) end
   for _, target in ipairs(r.targets) do
+    lock.open(target)
     if target.fills then targets.end_fill(target) end
   end
   if r.default then marks.remove(r.default) end
@@ -249,13 +271,15 @@ end
 ---@param plan restore.Plan
 ---@return restore.Written
 local function change_cluster(r, plan)
-  if r.default and not r.is_all_written then
+  local marks_default = r.default and not r.is_all_written
+  if marks_default then
     r.mark:read(r.default) -- the restore of another backup may have begun meanwhile
-    take_over(r)
+    r.mark:set(marks.NOT_WHOLE)
   end
   for _, target in ipairs(r.targets) do targets.prepare(target) end
+  for _, target in ipairs(r.is_all_written and {} or r.targets) do lock.close(target) end
   protect(r, plan)
-  if not r.default then mark_temporary(r) end
+  if marks_default then take_over(r) elseif not r.default then mark_temporary(r) end
   for _, target in ipairs(r.targets) do restore_app(r, target) end
   local written = write_rows(r)
   replace_incomplete(r, written)
@@ -263,11 +287,17 @@ local function change_cluster(r, plan)
   return written
 end
 
---- Another restore of the backup may have ended just before this one set its mark, in a namespace that programs use now.
+--- Another restore of the backup may have ended just before this one marked or closed a namespace, which programs use now.
 ---@param r restore.Run
-local function remove_late_mark(r)
+local function undo_late_steps(r)
   local target = r.mark.target
-  if target and not r.default and not cli.find_namespace(targets.temporary_name(target)) then marks.remove(target) end
+  if not target then return end
+  if target == r.default then
+    if not r.mark:read(target) then lock.open(target) end
+  elseif not cli.find_namespace(targets.temporary_name(target)) then
+    lock.open(target)
+    marks.remove(target)
+  end
 end
 
 ---@param r restore.Run
@@ -300,8 +330,10 @@ return function(given, backup)
   local plan = plan_protection(r)
   local ok, result = pcall(change_cluster, r, plan)
   if not ok then
-    if not r.is_replaced then cli.note 'flotilla restore: the restore is not finished: run it again\n' end
-    if not cli.is_interrupted() then cli.quietly(remove_late_mark, r) end
+    if not r.is_replaced then
+      cli.note 'flotilla restore: the restore is not finished: run it again, or abandon it by dropping its namespaces "restoring-..."\n'
+    end
+    if not cli.is_interrupted() then cli.quietly(undo_late_steps, r) end
     error(result, 0)
   end
   report(r, result)

@@ -157,24 +157,6 @@ function targets.check_fill(target, is_continued, is_whole, version)
     obstacle and 'drop it first (flotilla namespace drop)' or 'upgrade all stores and run flotilla cluster finalize', target.source.name)
 end
 
---- Names the namespaces of other restores. They are not removed, because those may still run.
----@param list restore.Target[]
----@param namespaces table[]  the result of namespace.list
-function targets.warn_of_others(list, namespaces)
-  local is_own = {}
-  for _, target in ipairs(list) do
-    is_own[targets.temporary_name(target)] = true
-    if target.outdated then is_own[target.outdated.name] = true end
-  end
-  for _, namespace in ipairs(namespaces) do
-    if namespace.name == 'flotilla-standby' then return end -- the later ones are a standby's data
-    if namespace.restoring and not is_own[namespace.name] then
-      cli.warn('the namespace "%s" belongs to another restore, which has not ended: run that one again with its backup, or remove it '
-        .. 'with flotilla namespace drop', namespace.name)
-    end
-  end
-end
-
 -- ---- Changes ----
 
 ---@param target restore.Target

@@ -37,20 +37,20 @@ function users.with_grants(list, rename)
   return copy
 end
 
+--- Returns a set of texts: one for each user with its rights and password, and one for each grant.
 ---@param list table
----@return string  the same text for the same users, rights and passwords
-local function describe(list)
-  local lines = {}
+---@return table<string, 'user'|'grant'>
+local function facts_of(list)
+  local facts = {}
   for _, user in ipairs(list) do
-    lines[#lines + 1] = ('%q %q %s'):format(user.name, user.password_hash or '', table.concat(user.rights or {}, ' '))
+    facts[('%q %q %s'):format(user.name, user.password_hash or '', table.concat(user.rights or {}, ' '))] = 'user'
     for _, field in ipairs(GRANTS) do
       for _, grant in ipairs(user[field] or {}) do
-        lines[#lines + 1] = ('%q %q %s %q'):format(user.name, grant.namespace, grant.right or tostring(grant.write), grant.prefix or '')
+        facts[('%q %q %s %q'):format(user.name, grant.namespace, grant.right or tostring(grant.write), grant.prefix or '')] = 'grant'
       end
     end
   end
-  table.sort(lines)
-  return table.concat(lines, '\n')
+  return facts
 end
 
 ---@return table<string, table>  the rows of namespace.list by their names
@@ -63,12 +63,18 @@ end
 --- Says whose users the cluster has. Grants for namespaces that are missing or not finished do not count.
 ---@param saved table  of users.parse()
 ---@return 'none'|'saved'|'own'
+---@return boolean? lacks_only_grants  else its own users are the saved ones
 function users.in_cluster(saved)
   if not cli.call('user.list')[1] then return 'none' end
   local namespaces = list_namespaces()
   local function if_finished(name) return namespaces[name] and not namespaces[name].restoring and name or nil end
-  local present = describe(users.with_grants(cli.call 'user.export', if_finished))
-  return present == describe(users.with_grants(saved, if_finished)) and 'saved' or 'own'
+  local present, wanted = facts_of(users.with_grants(cli.call 'user.export', if_finished)), facts_of(users.with_grants(saved, if_finished))
+  local lacks = {}
+  for fact in pairs(present) do
+    if not wanted[fact] then return 'own' end
+  end
+  for fact, kind in pairs(wanted) do lacks[kind] = lacks[kind] or not present[fact] end
+  return (lacks.user or lacks.grant) and 'own' or 'saved', not lacks.user
 end
 
 ---@class restore.Import the arguments of user.import
@@ -112,7 +118,11 @@ function users.import(import, names)
     if not (is_missing[name] or families.restored_as(name) or import.only_revoked) then missing[#missing + 1] = name end
     is_missing[name] = true
   end)
-  return cli.call('user.import', arguments_of(import, list)), missing
+  local result = cli.call('user.import', arguments_of(import, list))
+  if result.left_out then
+    cli.warn('these revocations are left out, because they would cut off a store: %s', table.concat(result.left_out, ', '))
+  end
+  return result, missing
 end
 
 return users

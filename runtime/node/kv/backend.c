@@ -1,6 +1,7 @@
 /* kv.h says what each function of a kv_backend does. */
 #include "backend.h"
 
+#include "base/restore_mark.h"
 #include "eventual/eventual.h"
 #include "hashed/hashed.h"
 #include "node_int.h"
@@ -143,6 +144,19 @@ static err_t check_namespace(void *self, uint32_t id)
     return rc == ERR_OK && modes[kind_of(self, id)].get == NULL ? ERR_MODE_MISMATCH : rc;
 }
 
+static err_t check_whole(void *self, uint32_t id, struct err *e)
+{
+    const struct node_pd_client *pd_client = ((struct node_modes *)self)->node->pd_client;
+    if (!pd_metadata_is_locked(node_pd_client_metadata(pd_client), id))
+        return ERR_OK;
+    const struct storage_namespace *ns = node_pd_client_namespace_by_id(pd_client, id);
+    return err_set(
+        e, ERR_SERVER_IS_BUSY,
+        "namespace \"%s\" is being restored: wait for flotilla restore, or run it again. "
+        "To abandon it, run flotilla namespace drop " RESTORE_LOCK_PREFIX "%08x",
+        ns != NULL ? ns->name : "default", id);
+}
+
 static bool find_route(void *self, uint32_t ns, struct bytes key, struct kv_route *ret)
 {
     const struct node_modes *m = self;
@@ -175,6 +189,7 @@ struct kv_backend node_backend(struct node_modes *m)
                                 .scan = scan,
                                 .read_hlc = read_hlc,
                                 .check_namespace = check_namespace,
+                                .check_whole = check_whole,
                                 .find_route = find_route,
                                 .nearest_replica = nearest_replica,
                                 .narrow_route = narrow_route,

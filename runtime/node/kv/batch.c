@@ -99,8 +99,10 @@ static err_t check_namespace(const struct kv_op *op, struct command *c, struct e
         /* kv_check_namespace() finds the other errors too, and adds a message */
         return rc == ERR_OK ? ERR_OK : kv_check_namespace(op->kv, id, e);
     }
+    if (!m->from_store)
+        return kv_check_request(op->kv, id, c->key, e);
     err_t rc = kv_check_namespace(op->kv, id, e);
-    return m->from_store && rc == ERR_MODE_MISMATCH ? ERR_OK : rc;
+    return rc == ERR_MODE_MISMATCH ? ERR_OK : rc;
 }
 
 /* Decodes and checks all commands of a batch. */

@@ -7,6 +7,7 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "base/restore_mark.h"
 #include "cluster/pd_client.h"
 #include "cluster/standby.h"
 #include "fields/kvrpc.h"
@@ -95,6 +96,14 @@ err_t kv_check_namespace(struct kv *kv, uint32_t id, struct err *e)
         e, ERR_NOT_FOUND,
         "namespace %u does not exist: list them, or create it (1 is \"default\"); if it was dropped or restored, find its name again",
         id);
+}
+
+err_t kv_check_request(struct kv *kv, uint32_t id, struct bytes key, struct err *e)
+{
+    err_t rc = kv_check_namespace(kv, id, e);
+    if (rc != ERR_OK || kv->backend.check_whole == NULL || bytes_equal(key, BYTES(BACKUP_MARK)))
+        return rc;
+    return kv->backend.check_whole(kv->backend.self, id, e);
 }
 
 err_t kv_decode_context_without_seq(struct bytes in, struct region_context *ret, struct err *e)
@@ -230,7 +239,7 @@ void kv_handle_write(void *user, const struct node_call *call)
     op->body = call->request->body;
     err_t rc = command_decode(m->kind, op->body, &op->command, &op->error);
     if (rc == ERR_OK)
-        rc = kv_check_namespace(kv, op->command.namespace_id, &op->error);
+        rc = kv_check_request(kv, op->command.namespace_id, op->command.key, &op->error);
     if (rc != ERR_OK) {
         kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;
@@ -290,7 +299,7 @@ void kv_handle_get(void *user, const struct node_call *call)
      * they use the same decoder and have the same limits. */
     err_t rc = command_decode(COMMAND_RAW_DELETE, call->request->body, &c, &op->error);
     if (rc == ERR_OK)
-        rc = kv_check_namespace(kv, c.namespace_id, &op->error);
+        rc = kv_check_request(kv, c.namespace_id, c.key, &op->error);
     if (rc != ERR_OK) {
         kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;

@@ -42,6 +42,8 @@ struct kv_backend {
     /* Checks that clients can use a namespace. ERR_NOT_FOUND: it does not exist; ERR_SERVER_IS_BUSY: this store does
      * not know yet whether it exists; ERR_MODE_MISMATCH: it is for assertions. */
     err_t (*check_namespace)(void *self, uint32_t id);
+    /* Checks that no restore is filling a namespace. ERR_SERVER_IS_BUSY. May be NULL. */
+    err_t (*check_whole)(void *self, uint32_t id, struct err *e);
     /* Finds the route of a key. False: it is not known on this node. */
     bool (*find_route)(void *self, uint32_t ns, struct bytes key, struct kv_route *ret);
     /* Returns the nearest other store with a replica of the route's region; 0: none is known. May be NULL. */

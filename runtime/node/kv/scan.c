@@ -118,7 +118,7 @@ void kv_handle_scan(void *user, const struct node_call *call)
     if (rc == ERR_OK)
         rc = scan_check(s, has_end, &op->error);
     if (rc == ERR_OK)
-        rc = kv_check_namespace(kv, s->args.ns, &op->error);
+        rc = kv_check_request(kv, s->args.ns, BYTES(""), &op->error);
     if (rc != ERR_OK) {
         kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;

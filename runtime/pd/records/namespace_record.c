@@ -1,7 +1,9 @@
 /* The namespaces as every node caches them. Their rows belong to runtime/storage, and pd_system reads them. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/must.h"
+#include "base/restore_mark.h"
 #include "codec.h"
 #include "pd/metadata.h"
 #include "pd_int.h"
@@ -28,6 +30,24 @@ const struct storage_namespace *pd_metadata_find_namespace_by_name(const struct 
         if (bytes_equal(BYTES(m->named[i]->name), name))
             return m->named[i];
     return NULL;
+}
+
+bool pd_metadata_is_locked(const struct pd_metadata *m, uint32_t id)
+{
+    for (size_t i = 0; i < m->locked_count; i++)
+        if (m->locked[i] == id)
+            return true;
+    return false;
+}
+
+/* Returns the id of the namespace that `ns` is the lock of; 0: it is no lock. */
+static uint32_t id_locked_by(const struct storage_namespace *ns)
+{
+    const char *digits = ns->name + strlen(RESTORE_LOCK_PREFIX);
+    bool is_lock = ns->restoring && !storage_namespace_is_dropped(ns) &&
+                   bytes_starts_with(BYTES(ns->name), BYTES(RESTORE_LOCK_PREFIX)) &&
+                   strlen(digits) == 8 && strspn(digits, "0123456789abcdef") == 8;
+    return is_lock ? (uint32_t)strtoul(digits, NULL, 16) : 0;
 }
 
 /* ---- The record ----------------------------------------------------------------------------- */
@@ -58,9 +78,10 @@ static err_t receive_namespaces(struct pd_metadata *m, const struct bytes *items
     struct arena arena = { .cap = PB_ARENA_BYTES_MAX };
     struct storage_namespace *all = arena_zalloc(&arena, count, sizeof *all);
     const struct storage_namespace **named = arena_zalloc(&arena, count, sizeof *named);
+    uint32_t *locked = arena_zalloc(&arena, count, sizeof *locked);
     for (size_t i = 0; i < count; i++) {
         const PbNamespace *one = PB_DECODE(Namespace, items[i], &arena, NULL);
-        if (all == NULL || named == NULL || one == NULL) {
+        if (all == NULL || named == NULL || locked == NULL || one == NULL) {
             arena_free(&arena);
             return err_set(e, ERR_CORRUPTION, "the list of namespaces is damaged");
         }
@@ -75,10 +96,14 @@ static err_t receive_namespaces(struct pd_metadata *m, const struct bytes *items
     m->namespace_count = count;
     m->namespace_memory = arena;
     m->named = named;
-    m->named_count = 0;
-    for (size_t i = 0; i < count; i++)
+    m->locked = locked;
+    m->named_count = m->locked_count = 0;
+    for (size_t i = 0; i < count; i++) {
         if (all[i].name[0] != '\0')
             named[m->named_count++] = &all[i];
+        if (id_locked_by(&all[i]) != 0)
+            locked[m->locked_count++] = id_locked_by(&all[i]);
+    }
     return ERR_OK;
 }
 
