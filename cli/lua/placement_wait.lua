@@ -39,7 +39,8 @@ end
 ---@param number integer  of the revision
 ---@param known table<string, true>  find_stuck() before the change, which is not to blame for these
 function wait.for_empty_scopes(number, known)
-  local fewest, polls, rules = math.huge, 0, nil
+  local fewest, polls = math.huge, 0
+  local rules ---@type table[]?
   while true do
     rules = cli.ask 'policy.rules' -- not in force while another store becomes the PD leader
     local count, name = count_empty(rules or {}, number, known)

@@ -106,6 +106,11 @@ static uint64_t connections_of(const struct node *n, struct bytes user)
     return node_tenants_streams(n, user) + node_http_connections_of(n->parts->http, user);
 }
 
+static bool is_purged(const struct node *n, uint64_t region)
+{
+    return node_purge_confirm(n->parts->purge, region);
+}
+
 static void failing_timers(const struct node *n, struct pd_failing_timers *ret)
 {
     procedure_stats_failing_timers(n->parts->procedure_stats, ret);
@@ -721,6 +726,7 @@ static err_t try_open(const struct node_options *options, unsigned attempts, str
                                              .stop_gracefully = node_stop_gracefully,
                                              .change_option = change_option,
                                              .revocations_changed = apply_rights,
+                                             .is_purged = is_purged,
                                              .pending_writes = node_pending_writes,
                                              .failing_timers = failing_timers,
                                              .connections_of = connections_of };

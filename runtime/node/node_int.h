@@ -31,7 +31,8 @@ struct node_hooks {
     /* Changes an option. The change is lost when the node stops. Errors as in config_change(). */
     err_t (*change_option)(struct node *n, const char *name, const char *value, struct err *e);
     void (*revocations_changed)(const struct node *n);
-    uint64_t (*pending_writes)(const struct node *n); /* as in node.h */
+    bool (*is_purged)(const struct node *n, uint64_t region); /* node_purge_confirm() */
+    uint64_t (*pending_writes)(const struct node *n);         /* as in node.h */
     void (*failing_timers)(const struct node *n, struct pd_failing_timers *ret);
     uint64_t (*connections_of)(const struct node *n, struct bytes user); /* by all protocols */
 };

@@ -3,12 +3,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/codec.h"
 #include "node_int.h"
 #include "pd/version.h"
 #include "region/merge.h"
 #include "reports.h"
-#include "storage/rows.h"
 
 /* How long a region is watched for the effect of an operator: TRANSFER_NS for a leader transfer, which Raft gives up
  * after one second, and WATCH_NS for all others. */
@@ -33,59 +31,6 @@ static err_t do_split(struct node_operators *o, const struct pd_operator *op, st
         peers[i] = op->peers[i].peer;
     return region_split(o->regions, op->region, (struct region_epoch){ op->conf_ver, op->version },
                         op->key, op->right, peers, op->peer_count, e);
-}
-
-static bool note_key(void *is_found, struct bytes key, bool raw, bool versioned)
-{
-    (void)key, (void)raw, (void)versioned;
-    *(bool *)is_found = true;
-    return false;
-}
-
-/* Returns true if the region has a key of the namespaces with the ids [first, end). A failed read stops no repair. */
-static bool has_keys(const struct node *n, const struct region_info *r, uint32_t first,
-                     uint32_t end)
-{
-    uint8_t ids[2][4];
-    bool is_found = false;
-    store_u32_be(ids[0], first);
-    store_u32_be(ids[1], end);
-    struct storage_range range = { .start = bytes_from(ids[0], 4), .end = bytes_from(ids[1], 4) };
-    if (bytes_compare(range.start, r->start) < 0)
-        range.start = r->start;
-    if (!r->end_unbounded && bytes_compare(r->end, range.end) < 0)
-        range.end = r->end;
-    if (bytes_compare(range.start, range.end) < 0)
-        (void)!storage_each_key(n->store, &range, note_key, &is_found, &(struct err){ 0 });
-    return is_found;
-}
-
-/* No rule covers a dropped namespace, so a new replica could bring its rows to a store that was forbidden. They are
- * cleared within seconds (drop/purge.h). This reads one key for each run of dropped ids in the region. */
-static bool has_dropped_rows(const struct node_operators *o, const struct region_info *r)
-{
-    if (o->node == NULL || o->cluster_version < PD_VERSION_CLEAR)
-        return false;
-    const struct pd_metadata *m = node_pd_client_metadata(o->node->pd_client);
-    for (size_t i = 0; m->admissions.newest != 0 && i < m->namespace_count; i++) {
-        const struct storage_namespace *first = &m->namespaces[i];
-        if (!storage_namespace_is_dropped(first))
-            continue;
-        while (i + 1 < m->namespace_count && storage_namespace_is_dropped(&m->namespaces[i + 1]) &&
-               m->namespaces[i + 1].id == m->namespaces[i].id + 1)
-            i++;
-        if (has_keys(o->node, r, first->id, m->namespaces[i].id + 1))
-            return true;
-    }
-    return false;
-}
-
-static bool adds_replica(const struct pd_operator *op)
-{
-    for (unsigned i = 0; i < op->peer_count; i++)
-        if (op->peers[i].store != 0)
-            return true;
-    return false;
 }
 
 static err_t do_change_peers(struct node_operators *o, const struct pd_operator *op, struct err *e)
@@ -124,9 +69,6 @@ static err_t run_operator(struct node_operators *o, const struct pd_operator *op
     case PD_OPERATOR_SPLIT:
         return do_split(o, op, e);
     case PD_OPERATOR_CHANGE_PEERS:
-        if (adds_replica(op) && has_dropped_rows(o, info))
-            return err_set(e, ERR_SERVER_IS_BUSY,
-                           "the rows of a dropped namespace must be deleted first");
         return do_change_peers(o, op, e);
     case PD_OPERATOR_TRANSFER_LEADER:
         return do_transfer(o, op, info, e);
@@ -190,6 +132,17 @@ static void report_refused(struct node_operators *o, uint64_t id, err_t rc, cons
     snprintf(out->text, sizeof out->text, "%s", why);
 }
 
+/* No rule covers a dropped namespace, so a new replica could bring its rows to a store that was forbidden. */
+static bool waits_for_purge(const struct node_operators *o, const struct pd_operator *op)
+{
+    bool adds = false;
+    for (unsigned i = 0; op->kind == PD_OPERATOR_CHANGE_PEERS && i < op->peer_count; i++)
+        adds = adds || op->peers[i].store != 0;
+    return adds && o->node != NULL &&
+           node_pd_client_metadata(o->node->pd_client)->admissions.newest != 0 &&
+           !o->node->hooks->is_purged(o->node, op->region);
+}
+
 void node_operators_run(struct node_operators *o, const struct pd_operator *op, uint64_t now)
 {
     struct region_info info;
@@ -198,6 +151,8 @@ void node_operators_run(struct node_operators *o, const struct pd_operator *op, 
     for (size_t i = 0; i < NODE_OPERATORS_KEPT; i++)
         if (op->id != 0 && o->received[i] == op->id)
             return; /* the PD leader repeats an operator until a report shows its result */
+    if (waits_for_purge(o, op))
+        return; /* the next response has the operator again */
     if (op->id != 0)
         o->received[o->next++ % NODE_OPERATORS_KEPT] = op->id;
     err_t rc = region_info(o->regions, op->region, &info);

@@ -18,6 +18,7 @@
 enum {
     ROUND_TICKS = 10,   /* between two rounds, unless another namespace was dropped */
     REQUESTS_MAX = 256, /* of followers in one round */
+    CHECKS_KEPT = 64,
     BATCH_COMMANDS = 1024,
     BATCH_BYTES = 32 << 10, /* of their bodies; fits into the smallest log entry */
 };
@@ -28,6 +29,14 @@ struct purge_range {
     struct buf start, end; /* encoded keys; `start` advances */
     bool leads;
     bool is_requested; /* a follower has rows in it */
+    uint64_t check;    /* the number of the check that it belongs to; 0: none */
+};
+
+/* A purge of one region, for node_purge_confirm(). */
+struct purge_check {
+    uint64_t number, region, version; /* `number` 0: the place is free, or a write has failed */
+    size_t dropped;                   /* namespaces in the region */
+    size_t ranges;                    /* that are left */
 };
 
 struct node_purge {
@@ -41,7 +50,9 @@ struct node_purge {
     size_t dropped; /* how many namespaces were dropped then */
     struct list
         ranges; /* struct purge_range: what is left of the round; the first is being purged */
-    unsigned requests; /* of followers, since the last round began */
+    unsigned requests;                      /* of followers, since the last round began */
+    struct purge_check checks[CHECKS_KEPT]; /* by their number */
+    uint64_t last_check;
     struct node_cluster_request to_leader;
     struct value *arguments; /* of `to_leader`; NULL: it has ended */
 
@@ -66,6 +77,14 @@ static void set_key(struct buf *to, struct bytes key)
 static struct purge_range *first_range(struct node_purge *p)
 {
     return container_of(p->ranges.next, struct purge_range, link);
+}
+
+/* Returns the check of the first range; NULL: it has none. */
+static struct purge_check *running_check(struct node_purge *p)
+{
+    uint64_t number = first_range(p)->check;
+    struct purge_check *c = &p->checks[number % CHECKS_KEPT];
+    return number != 0 && c->number == number ? c : NULL;
 }
 
 static void range_free(struct purge_range *r)
@@ -159,6 +178,8 @@ static void next_batch(struct node_purge *p, bool goes_on)
     p->slowdown = region_background_slowdown(p->node->regions, ENV_SLOWDOWN_MAX);
     p->count_max = (fitting < BATCH_COMMANDS ? fitting : BATCH_COMMANDS) / p->slowdown;
     p->clears = node_pd_client_version(p->node->pd_client) >= PD_VERSION_CLEAR;
+    if (!goes_on && running_check(p) != NULL)
+        running_check(p)->ranges--;
     if (!goes_on)
         range_free(first_range(p));
     if (!p->stopped && !list_empty(&p->ranges))
@@ -177,6 +198,8 @@ static void batch_written(struct region_write *w)
         memcpy(key + 4, last->key.data, last->key.len);
     if (last->kind != COMMAND_APP)
         set_key(&first_range(p)->start, bytes_from(key, 4 + last->key.len));
+    if (w->rc != ERR_OK && running_check(p) != NULL)
+        running_check(p)->number = 0;
     if (w->rc == ERR_OK && !p->stopped)
         env_timer_start(p->node->env, &p->pause,
                         region_background_written(p->node->regions, w, p->slowdown));
@@ -240,6 +263,7 @@ struct walk {
     const struct storage_namespace *at, *end;
     bool has_followers; /* the walk includes regions that this store does not lead */
     bool is_requested;
+    struct purge_check *check; /* gets the ranges; may be NULL */
 };
 
 static void add_ranges(void *user, const struct region_info *region)
@@ -263,6 +287,10 @@ static void add_ranges(void *user, const struct region_info *region)
             r->region = region->id;
             r->leads = region->leads;
             r->is_requested = w->is_requested;
+            if (w->check != NULL) {
+                r->check = w->check->number;
+                w->check->ranges++;
+            }
             list_init(&r->link);
             list_push_back(&w->purge->ranges, &r->link);
             set_key(&r->start, bytes_compare(start, region->start) > 0 ? start : region->start);
@@ -270,6 +298,12 @@ static void add_ranges(void *user, const struct region_info *region)
         set_key(&r->end,
                 region->end_unbounded || bytes_compare(end, region->end) < 0 ? end : region->end);
     }
+}
+
+static bool open_lane(struct node_purge *p)
+{
+    return p->lane != NULL ||
+           env_lane_open(p->node->env, ENV_LANE_BULK, "node-purge", &p->lane, &p->error) == ERR_OK;
 }
 
 static void begin_round(struct node_purge *p, const struct pd_metadata *m)
@@ -282,11 +316,49 @@ static void begin_round(struct node_purge *p, const struct pd_metadata *m)
     for (const struct storage_namespace *ns = walk.at; ns < walk.end; ns++)
         if (storage_namespace_is_dropped(ns))
             node_eventual_forget(p->eventual, ns->id);
-    if (p->lane == NULL &&
-        env_lane_open(n->env, ENV_LANE_BULK, "node-purge", &p->lane, &p->error) != ERR_OK)
+    if (!open_lane(p))
         return; /* the next round tries again */
     region_each(n->regions, add_ranges, &walk);
     next_batch(p, /* goes_on */ true);
+}
+
+static size_t count_dropped(const struct pd_metadata *m, const struct region_info *region)
+{
+    uint32_t first = region->start.len >= 4 ? load_u32_be(region->start.data) : 0;
+    size_t count = 0;
+    for (size_t i = 0; i < m->namespace_count; i++) {
+        const struct storage_namespace *ns = &m->namespaces[i];
+        count += ns->id >= first && storage_namespace_is_dropped(ns) &&
+                 (region->end_unbounded || storage_key_compare(ns->id, BYTES(""), region->end) < 0);
+    }
+    return count;
+}
+
+bool node_purge_confirm(struct node_purge *p, uint64_t region)
+{
+    struct region_info info;
+    /* Before that version a purge deletes key by key, which would hold up repairs for long. */
+    if (p == NULL || p->stopped || node_pd_client_version(p->node->pd_client) < PD_VERSION_CLEAR ||
+        region_info(p->node->regions, region, &info) != ERR_OK || !info.leads)
+        return true;
+    const struct pd_metadata *m = node_pd_client_metadata(p->node->pd_client);
+    size_t dropped = count_dropped(m, &info);
+    if (dropped == 0 || !open_lane(p))
+        return true;
+    for (const struct purge_check *c = p->checks; c < p->checks + CHECKS_KEPT; c++)
+        if (c->number != 0 && c->region == region && c->version == info.version &&
+            c->dropped == dropped)
+            return c->ranges == 0;
+    struct purge_check *c = &p->checks[++p->last_check % CHECKS_KEPT];
+    bool was_idle = list_empty(&p->ranges);
+    *c = (struct purge_check){
+        .number = p->last_check, .region = region, .version = info.version, .dropped = dropped
+    };
+    add_ranges(&(struct walk){ p, m->namespaces, m->namespaces + m->namespace_count, .check = c },
+               &info);
+    if (was_idle)
+        next_batch(p, /* goes_on */ true);
+    return false;
 }
 
 err_t node_purge_for_follower(struct node_purge *p, const struct value *arguments,
