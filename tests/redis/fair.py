@@ -65,7 +65,7 @@ def until(condition: Callable[[], object]) -> None:
 
 def subscribers(count: int) -> list[Connection]:
     """Every second one uses TLS."""
-    clients = [connect('reader' if i % 2 else '') for i in range(count)]
+    clients = [connect('reader' if i % 2 else 'root') for i in range(count)]
     for c in clients:
         ask(c, 'SUBSCRIBE', 'feed:all')
     return clients

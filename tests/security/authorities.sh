@@ -126,7 +126,8 @@ errs 'a node of this cluster has the name'
 case_of 'node_names that list a user raise an alert'
 restart db1 ours.crt 'db1, shop'
 until_does as shop kv put k v
-until_says 'The certificate of the user "shop" counts as a node' as anna cluster alerts
+until_says 'The certificate of the user \"shop\" counts as a node' \
+    curl --noproxy '*' -sSk --max-time 20 --cert "$tmp/anna/user.crt" --key "$tmp/anna/user.key" "https://$(sed 's/.*http on //' "$tmp/ready")/api/cluster"
 until_says 'flotilla_user_has_node_certificate 1' http /metrics
 until_does grep 'level=warn.*tls.node_names.*user=shop' "$tmp/log"
 
