@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # Tests that a cluster with users gives nothing to a client without credentials on loopback (closed.py), and that its
 # health checks still work.
-# shellcheck source=../setup.sh
+# shellcheck source=../setup.sh disable=SC2119
 . "$(dirname "$0")/../setup.sh"
 unset FLOTILLA_CERTS
 
 "$f" cert authority "$tmp/ca" >/dev/null
 "$f" cert node "$tmp/ca" "$tmp/node" --hosts 127.0.0.1 >/dev/null
 "$f" cert user "$tmp/ca" "$tmp/anna" >/dev/null
-cluster_new "$tmp" 3 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, redis = { address = '127.0.0.1:0' },
-  tls = { cert_file = '$tmp/node/node.crt', key_file = '$tmp/node/node.key', ca_file = '$tmp/node/ca.crt' }," || die 'init failed'
+tls="tls = { cert_file = '$tmp/node/node.crt', key_file = '$tmp/node/node.key', ca_file = '$tmp/node/ca.crt' },"
+cluster_new "$tmp" 3 "storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, redis = { address = '127.0.0.1:0' }, $tls" || die 'init failed'
 sed -i 's/http = {/& data_api = true, allow_remote_page = true,/' "$tmp"/[123].lua
 for i in 1 2 3; do cluster_start $i || die "node $i did not start"; done
 until_does "$f" namespace create redis --mode redis
@@ -29,4 +29,19 @@ for i in 1 2 3; do
     until_does env PATH="$(dirname "$f"):$PATH" FLOTILLA_ENDPOINT="127.0.0.1:${cluster_ports[i]}" sh -e "$tmp/probe.sh"
     run 0 rm "$tmp/whole"
 done
+
+case_of 'a node that has lost its tls options stays closed, and names a way in'
+cluster_kill_all
+node_new "$tmp/single" "storage = { ballast_bytes = 0, segment_bytes = '4MiB' },
+  $tls" || die 'init failed'
+node_start || die 'the node did not start'
+until_does "$f" user create anna
+until_says 'certificate is required' sh -c "'$f' kv put k v 2>&1"
+node_stop || failed 'the node did not stop cleanly'
+sed -i 's/tls = {[^}]*},//' "$node_dir/node.lua"
+node_start || die 'the node did not start again'
+run 3 "$f" kv put k v
+errs 'admin.cluster.open()'
+until_does "$f" console --eval 'admin.cluster.open()'
+until_does "$f" kv put k v
 finish
