@@ -128,26 +128,23 @@ static bool is_within(struct bytes inner, struct bytes outer)
     return k == outer.len;
 }
 
-static bool have_same(const struct value *a, const struct value *b, const char *field)
-{
-    return bytes_equal(value_get_bytes(a, field, NONE), value_get_bytes(b, field, NONE));
-}
-
 static bool is_item_within(const struct value *inner, const struct value *outer)
 {
-    bool is_all = bytes_equal(value_get_bytes(outer, "from", NONE), bytes_from("\0", 1)) &&
-                  bytes_equal(value_get_bytes(outer, "to", NONE), BYTES("\1")) &&
-                  value_get(outer, "gaps") == NULL;
-    return is_within(value_get_bytes(inner, "namespace", NONE),
-                     value_get_bytes(outer, "namespace", NONE)) &&
-           (is_all || (have_same(inner, outer, "from") && have_same(inner, outer, "to") &&
-                       have_same(inner, outer, "gaps")));
+    struct pd_rule a = { .fields = inner }, b = { .fields = outer };
+    size_t left = SIZE_MAX; /* the size of the table limits them */
+    bool is = is_within(value_get_bytes(inner, "namespace", NONE),
+                        value_get_bytes(outer, "namespace", NONE)) &&
+              pd_rule_read_gaps(&a, &left) && pd_rule_read_gaps(&b, &left);
+    for (size_t i = 0; is && i <= a.gap_keys; i += 2)
+        is = pd_rule_has_keys(&b, pd_rule_bound(&a, i), pd_rule_bound(&a, i + 1));
+    pd_rule_free_gaps(&a);
+    pd_rule_free_gaps(&b);
+    return is;
 }
 
-static bool names_existing(const struct pd_view *view, const struct value *item)
+static bool exists(const struct pd_view *view, struct bytes name)
 {
-    struct bytes name = value_get_bytes(item, "namespace", NONE);
-    for (size_t i = 0; !value_get_bool(item, "is_pattern", false) && i < view->namespace_count; i++)
+    for (size_t i = 0; i < view->namespace_count; i++)
         if (bytes_equal(name, BYTES(view->namespaces[i].name)))
             return true;
     return false;
@@ -165,8 +162,8 @@ static bool has_items_of(const struct pd_view *view, const struct value *a, cons
     const struct value *wanted = value_get(a, "items"), *items = value_get(b, "items");
     for (size_t i = 0; i < count_items(wanted); i++) {
         const struct value *item = &wanted->items[i];
-        bool is_found =
-            value_get_bool(item, "excludes", false) != excludes || names_existing(view, item);
+        bool is_found = value_get_bool(item, "excludes", false) != excludes ||
+                        exists(view, value_get_bytes(item, "namespace", NONE));
         for (size_t k = 0; !is_found && k < count_items(items); k++)
             is_found = value_get_bool(&items->items[k], "excludes", false) == excludes &&
                        is_item_within(item, &items->items[k]);
@@ -174,6 +171,22 @@ static bool has_items_of(const struct pd_view *view, const struct value *a, cons
             return false;
     }
     return true;
+}
+
+/* For scopes without patterns: returns true if `old` names a missing namespace that `next`, which may be NULL, does not. */
+static bool drops_missing_name(const struct pd_view *view, const struct pd_rule *old,
+                               const struct pd_rule *next)
+{
+    const struct value *wanted = value_get(old->fields, "names"),
+                       *names = next != NULL ? value_get(next->fields, "names") : NULL;
+    for (size_t i = 0; i < count_items(wanted); i++) {
+        bool is_found = exists(view, buf_bytes(&wanted->items[i].bytes));
+        for (size_t k = 0; !is_found && k < count_items(names); k++)
+            is_found = value_equal(&wanted->items[i], &names->items[k]);
+        if (!is_found)
+            return true;
+    }
+    return false;
 }
 
 static bool has_future_keys_of(const struct pd_view *view, const struct pd_rule *old,
@@ -184,8 +197,11 @@ static bool has_future_keys_of(const struct pd_view *view, const struct pd_rule 
     if (b == NULL && next->first == 0 && next->end > 0 && value_get(next->fields, "to") == NULL &&
         next->gap_keys == 0)
         return true; /* it has all keys */
+    if (a == NULL && old->end > 0)
+        return !drops_missing_name(view, old, next);
     if (a == NULL || b == NULL)
-        return a == b && have_same(old->fields, next->fields, "scope");
+        return a == b && bytes_equal(value_get_bytes(old->fields, "scope", NONE),
+                                     value_get_bytes(next->fields, "scope", NONE));
     return has_items_of(view, b, a, /* excludes */ true) &&
            (value_get_bool(b, "is_cluster", false) ||
             (!value_get_bool(a, "is_cluster", false) && has_items_of(view, a, b, false)));
@@ -224,7 +240,9 @@ err_t pd_consent_compare(const struct pd_view *view, const struct pd_rules *old,
 {
     err_t rc = old != NULL ? compare_keys(view, old, next, e) : ERR_OK;
     for (size_t i = 0; rc == ERR_OK && old != NULL && i < old->count; i++)
-        if (old->items[i].end == 0 || value_get(old->items[i].fields, "family") != NULL)
+        if (old->items[i].end == 0 || value_get(old->items[i].fields, "family") != NULL ||
+            (value_get(old->items[i].fields, "problem") != NULL &&
+             drops_missing_name(view, &old->items[i], /* next */ NULL)))
             rc = compare_future_keys(view, old, i, next, e);
     return rc;
 }

@@ -160,8 +160,7 @@ static bool read_areas(const struct pd_rules *t, struct pd_rule *rule)
     return true;
 }
 
-/* `*left`: how many more keys of gaps the table may have. */
-static bool read_gaps(struct pd_rule *rule, size_t *left)
+bool pd_rule_read_gaps(struct pd_rule *rule, size_t *left)
 {
     struct bytes in = value_get_bytes(rule->fields, "gaps", NONE), rest,
                  last = value_get_bytes(rule->fields, "from", NONE),
@@ -183,6 +182,32 @@ static bool read_gaps(struct pd_rule *rule, size_t *left)
     }
     return rule->gap_keys % 2 == 0 &&
            (rule->gap_keys == 0 || to.len == 0 || bytes_compare(last, to) < 0);
+}
+
+void pd_rule_free_gaps(struct pd_rule *rule)
+{
+    for (size_t i = 0; i < rule->gap_keys; i++)
+        buf_free(&rule->gaps[i]);
+    free(rule->gaps);
+}
+
+struct bytes pd_rule_bound(const struct pd_rule *rule, size_t i)
+{
+    const struct bytes end = BYTES("\xff\xff\xff\xff\xff"); /* after all keys */
+    return i == 0                ? value_get_bytes(rule->fields, "from", end)
+           : i <= rule->gap_keys ? buf_bytes(&rule->gaps[i - 1])
+                                 : value_get_bytes(rule->fields, "to", end);
+}
+
+size_t pd_rule_count_bounds(const struct pd_rule *rule, struct bytes key)
+{
+    return array_search(i, rule->gap_keys + 2, bytes_compare(pd_rule_bound(rule, i), key) <= 0);
+}
+
+bool pd_rule_has_keys(const struct pd_rule *rule, struct bytes from, struct bytes to)
+{
+    size_t i = pd_rule_count_bounds(rule, from);
+    return i % 2 == 1 && bytes_compare(to, pd_rule_bound(rule, i)) <= 0;
 }
 
 static bool read_rule(const struct pd_rules *t, const struct value *fields, struct pd_rule *ret)
@@ -342,7 +367,8 @@ static bool read_tree(struct pd_rules *t)
         t->items = must_calloc(rules->count, sizeof *t->items);
     for (; good && t->count < rules->count; t->count++)
         good = read_rule(t, &rules->items[t->count], &t->items[t->count]) &&
-               read_gaps(&t->items[t->count], &gap_keys_left) && read_areas(t, &t->items[t->count]);
+               pd_rule_read_gaps(&t->items[t->count], &gap_keys_left) &&
+               read_areas(t, &t->items[t->count]);
     good = good && make_segments(t, GAP_KEYS_MAX - gap_keys_left);
     for (size_t i = 0; good && i < t->count; i++)
         cover_segments(t, &t->items[i]);
@@ -389,9 +415,7 @@ void pd_rules_free(struct pd_rules *t)
         free(t->segments[i].area_machines);
     }
     for (struct pd_rule *rule = t->items; rule != NULL && rule < t->items + t->count; rule++) {
-        for (size_t i = 0; i < rule->gap_keys; i++)
-            buf_free(&rule->gaps[i]);
-        free(rule->gaps);
+        pd_rule_free_gaps(rule);
         free(rule->areas);
         free(rule->learners_in);
     }

@@ -100,6 +100,17 @@ static inline uint64_t pd_rules_digest(const struct pd_rules *rules)
 /* Returns the index of a store in `stores`, or PD_RULES_ABSENT. `rules` must not be NULL. */
 size_t pd_rules_column(const struct pd_rules *rules, uint64_t store);
 
+/* The keys of a rule, or of another range with `from`, `to` and `gaps` in `fields`. */
+/* Sets `gaps`. `*left`: how many more keys there may be. False: they are malformed. Free them in either case. */
+bool pd_rule_read_gaps(struct pd_rule *rule, size_t *left);
+void pd_rule_free_gaps(struct pd_rule *rule);
+/* Returns a boundary, from 0 to gap_keys + 1. One with an even `i` begins a piece, and the next one ends it. */
+struct bytes pd_rule_bound(const struct pd_rule *rule, size_t i);
+/* Returns the number of boundaries up to `key`, including that. */
+size_t pd_rule_count_bounds(const struct pd_rule *rule, struct bytes key);
+/* Returns true if it has all keys of [from, to). */
+bool pd_rule_has_keys(const struct pd_rule *rule, struct bytes from, struct bytes to);
+
 /* Returns the table's `max_down_ms`, the longest that a rule waits for a store, or `down_ms` if that is longer. */
 uint64_t pd_rules_longest_wait_ms(const struct pd_rules *rules, uint64_t down_ms);
 /* Returns the index of the segment that has the key. `rules` must not be NULL. */

@@ -1,12 +1,10 @@
 #include "pd/tenant_indexes.h"
 
-#include "base/array.h"
 #include "base/codec.h"
 #include "base/must.h"
 #include "pd_int.h"
 
 #define NONE       ((struct bytes){ 0 })
-#define END        BYTES("\xff\xff\xff\xff\xff")                           /* after all keys */
 #define TEXT_OF(b) (int)(b).len, (b).len > 0 ? (const char *)(b).data : "" /* for %.*s */
 
 static size_t count_items(const struct value *list)
@@ -59,19 +57,6 @@ void pd_tenant_indexes_note(struct pd *pd, const struct value *revision,
 
 /* ---- The keys of a rule ---- */
 
-/* Returns a boundary of the rule's scope. Those with an even `i` begin a piece, and the next one ends it. */
-static struct bytes bound_of(const struct pd_rule *rule, size_t i)
-{
-    return i == 0                ? value_get_bytes(rule->fields, "from", END)
-           : i <= rule->gap_keys ? buf_bytes(&rule->gaps[i - 1])
-                                 : value_get_bytes(rule->fields, "to", END);
-}
-
-static size_t count_bounds_up_to(const struct pd_rule *rule, struct bytes key)
-{
-    return array_search(i, rule->gap_keys + 2, bytes_compare(bound_of(rule, i), key) <= 0);
-}
-
 /* Sets `key` to an encoded key of the app's namespace, and returns it. */
 static struct bytes make_key(struct buf *key, uint32_t app, struct bytes prefix, struct bytes rest)
 {
@@ -88,10 +73,11 @@ static struct bytes make_key(struct buf *key, uint32_t app, struct bytes prefix,
 static bool has_keys(const struct pd_rule *rule, uint32_t app, struct bytes prefix,
                      struct bytes from, struct bytes to)
 {
-    struct buf key = { 0 };
-    size_t i = count_bounds_up_to(rule, make_key(&key, app, prefix, from));
-    bool has = i % 2 == 1 && bytes_compare(make_key(&key, app, prefix, to), bound_of(rule, i)) <= 0;
-    buf_free(&key);
+    struct buf keys[2] = { 0 };
+    bool has = pd_rule_has_keys(rule, make_key(&keys[0], app, prefix, from),
+                                make_key(&keys[1], app, prefix, to));
+    buf_free(&keys[0]);
+    buf_free(&keys[1]);
     return has;
 }
 
@@ -105,9 +91,9 @@ static bool has_entries(const struct pd_rule *rule, uint32_t app, const struct v
     const struct bytes start = make_key(&keys[0], app, rows, NONE),
                        end = make_key(&keys[1], app, rows, last);
     bool has = true;
-    for (size_t i = count_bounds_up_to(rule, start) / 2 * 2;
-         has && i <= rule->gap_keys && bytes_compare(bound_of(rule, i), end) < 0; i += 2) {
-        struct bytes from = bound_of(rule, i), to = bound_of(rule, i + 1);
+    for (size_t i = pd_rule_count_bounds(rule, start) / 2 * 2;
+         has && i <= rule->gap_keys && bytes_compare(pd_rule_bound(rule, i), end) < 0; i += 2) {
+        struct bytes from = pd_rule_bound(rule, i), to = pd_rule_bound(rule, i + 1);
         bool by_tenant = value_get_bool(index, "begins_with_tenant", false);
         from = by_tenant && bytes_compare(from, start) > 0
                    ? bytes_from(from.data + start.len, from.len - start.len)
@@ -198,7 +184,7 @@ static err_t check_regions(const struct pd *pd, const struct pd_rule *rule, uint
 err_t pd_tenant_indexes_check_rule(const struct pd *pd, const struct pd_rule *rule, struct err *e)
 {
     const struct value *tables = value_get(rule->fields, "tenant_tables");
-    struct bytes from = bound_of(rule, 0), to = bound_of(rule, rule->gap_keys + 1);
+    struct bytes from = pd_rule_bound(rule, 0), to = pd_rule_bound(rule, rule->gap_keys + 1);
     uint32_t first = from.len >= 4 ? load_u32_be(from.data) : 0,
              last = to.len >= 4 ? load_u32_be(to.data) : 0;
     err_t rc = ERR_OK;

@@ -125,6 +125,7 @@ static bool replaces_policy(struct bytes verb)
                                          "policy.rollback",
                                          "policy.set",
                                          "policy.unset",
+                                         "policy.adopt",
                                          "policy.export_with_revision",
                                          "app.export",
                                          "app.import",

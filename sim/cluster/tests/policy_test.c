@@ -371,6 +371,9 @@ TEST(a_push_needs_consent_only_if_it_allows_data_on_a_further_store)
         { "", false },
         /* No namespace fits these scopes yet. */
         { KEEPS("scope = { namespace = 't-?', prefix = 'a' }", "s.id ~= 2"), false },
+        { KEEPS("scope = { namespace = 't-?', prefixes = { 'a', 'c', 'e' } }", "s.id ~= 2"),
+          false },
+        { KEEPS("scope = { namespace = 't-?', prefixes = { 'a', 'e' } }", "s.id ~= 2"), true },
         { KEEPS(T, "s.id ~= 2"), false },
         { KEEPS(T ", except = { namespace = 't-b' }", "s.id ~= 2"), true },
         { KEEPS(T, "s.id == 1"), false },
@@ -378,6 +381,10 @@ TEST(a_push_needs_consent_only_if_it_allows_data_on_a_further_store)
         { KEEPS("scope = { namespace = 't-a*' }", "s.id ~= 2"), true },
         { KEEPS("merge = true", "s.id ~= 2"), false },
         { KEEPS("scope = { namespace = 'later' }", "s.id ~= 2"), true },
+        { NOT_ON_2, true },
+        { KEEPS("scope = { { namespace = 'later' }, { prefix = 'a' } }", "s.id ~= 2"), false },
+        { KEEPS("scope = { { namespace = 'later' }, { prefix = 'a' } }", "s.id == 1"), false },
+        { KEEPS(A, "s.id == 1"), true },
         { NOT_ON_2, true },
         { "", false },
     };
