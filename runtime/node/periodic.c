@@ -1,6 +1,7 @@
 /* The timers of a whole node: metrics, periodic scripts, and the checks of its loop and its disk. */
 #include "parts.h"
 
+#include "access/access.h"
 #include "access/misuse.h"
 #include "base/container.h"
 #include "base/duration.h"
@@ -82,7 +83,8 @@ static void publish_fired(struct env_timer *timer)
         node_why_not_ready(n, not_ready, sizeof not_ready);
         buf_clear(&p->metrics_text);
         node_metrics_text(n, &p->metrics_text);
-        node_http_publish(p->http, &p->metrics_text, not_ready, not_ready_locally);
+        node_http_publish(p->http, &p->metrics_text, not_ready, not_ready_locally,
+                          node_access_check_open(n, NULL) == ERR_OK);
     }
     env_timer_start(n->env, &p->publish_timer, PUBLISH_NS);
 }

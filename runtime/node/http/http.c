@@ -780,9 +780,8 @@ const char *node_http_address(const struct node_http *h)
 }
 
 void node_http_publish(struct node_http *h, struct buf *metrics, const char *not_ready,
-                       const char *not_ready_locally)
+                       const char *not_ready_locally, bool is_open)
 {
-    bool is_open = http_access_check_plain(h->node, /* is_remote_data */ false, NULL) == ERR_OK;
     env_lock_enter(h->lock);
     h->was_open = is_open;
     struct buf old = h->metrics;
