@@ -185,7 +185,7 @@ bool fan_out_may_repeat(const struct fan_out *s, uint32_t item)
 
 bool fan_out_has_tried_enough(struct fan_out *s)
 {
-    return s->rounds >= 3; /* after pauses of 70 ms in all */
+    return s->idle_rounds >= 3; /* after pauses of at least 70 ms in all */
 }
 
 bool fan_out_has_reached_no_leader(const struct fan_out *s)
@@ -232,6 +232,7 @@ static void round_end(struct fan_out *s)
         return;
     }
     s->rounds++;
+    s->idle_rounds++;
     env_timer_start(s->node->env, &s->timer, pause);
 }
 
@@ -299,7 +300,7 @@ void fan_out_init(struct fan_out *s)
         s->outcomes[i] = ERR_UNAVAILABLE; /* a retryable error, so round_begin() starts the item */
     list_init(&s->parts);
     s->timer = (struct env_timer){ .fire = retry_fired };
-    s->rounds = 0;
+    s->rounds = s->idle_rounds = 0;
     s->has_progress = s->why_is_final = false;
 }
 
@@ -314,6 +315,7 @@ void fan_out_begin(struct fan_out *s)
 void fan_out_settle(struct fan_out *s, uint32_t item)
 {
     s->outcomes[item] = ERR_OK;
+    s->idle_rounds = 0;
     s->has_progress = s->has_progress || s->running > 0; /* else the caller has settled it */
 }
 

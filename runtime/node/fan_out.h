@@ -91,9 +91,10 @@ struct fan_out {
     unsigned rounds; /* number of retries so far; read only */
 
     /* the rest is private */
-    err_t *outcomes;   /* of each item; ERR_OK: it is settled */
-    bool *doubtful;    /* of each item: an attempt has ended with UNDETERMINED */
-    bool has_progress; /* a leader has done an item */
+    err_t *outcomes;      /* of each item; ERR_OK: it is settled */
+    bool *doubtful;       /* of each item: an attempt has ended with UNDETERMINED */
+    bool has_progress;    /* a leader has done an item */
+    unsigned idle_rounds; /* number of retries since an item was last done */
     bool why_is_final;
     struct list parts;
     unsigned running; /* number of parts that have not ended */
@@ -113,8 +114,8 @@ void fan_out_explain(struct fan_out *s, err_t rc, struct bytes why, uint32_t bac
 void fan_out_record(const struct fan_out_part *part, err_t rc);
 /* Returns true if an item is not settled, and may be tried again. */
 bool fan_out_may_repeat(const struct fan_out *s, uint32_t item);
-/* Returns true if a request should go back to its client now, if no leader has done any part of it.
- * The first repetitions cover a transfer of leadership. */
+/* Returns true if the last retries, which cover a transfer of leadership, have done no item. A store that admits only
+ * some items at a time is therefore asked until it has done them all. */
 bool fan_out_has_tried_enough(struct fan_out *s);
 /* Returns true if no leader has done an item, and some items may succeed on another node or later. */
 bool fan_out_has_reached_no_leader(const struct fan_out *s);
