@@ -36,3 +36,15 @@ describe('the load of a region', function()
     assert.matches('^[abc]$', (next(zones)))
   end)
 end)
+
+describe('the status of a node', function()
+  it('counts the keys that are left after a large deletion', function()
+    local c = sim.cluster { stores = 3 }
+    for i = 1, 500 do c:put(('k%03d'):format(i), 'v') end
+    c:put('large', ('x'):rep(100000))
+    for i = 101, 500 do c:delete(('k%03d'):format(i)) end
+    c:run(60)
+    assert.equal(101, c:admin('status').keys)
+    c:close()
+  end)
+end)

@@ -181,8 +181,8 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
           "size of all regions here, with old rows that are not compacted yet",
           (double)v->approx_bytes);
     gauge(s, "flotilla_region_keys",
-          "rough number of keys in all regions here, also of internal and old rows",
-          (double)v->approx_keys);
+          "keys in all regions here, as last measured; also internal ones",
+          (double)region_store_keys(n->regions));
     counter(s, "flotilla_region_reads_total", "keys read", v->reads);
     counter(s, "flotilla_region_writes_total", "commands applied", v->writes);
     counter(s, "flotilla_region_conflicts_total", "compare-and-swaps that found another version",

@@ -40,7 +40,7 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
     value_set_u64(v, "durable", s->storage.durable);
     value_set_number(v, "replayed", (double)s->replayed);
     value_set_number(v, "bytes", (double)s->approx_bytes);
-    value_set_number(v, "keys", (double)s->approx_keys);
+    value_set_number(v, "keys", (double)region_store_keys(n->regions));
     value_set_number(v, "reads_per_s", s->reads_per_s);
     value_set_number(v, "writes_per_s", s->writes_per_s);
     value_set_number(v, "disk_available_bytes", (double)s->disk_available);

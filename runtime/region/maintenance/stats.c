@@ -11,11 +11,7 @@ enum {
     ACCESSES_REMEMBERED = 100000,
     RATE_SECONDS = 60, /* rates are means over about this time */
     FIRST_NAMESPACE = 1,
-    /* To estimate the mean size of a row, a start reads this many rows with raw keys, and as many with versioned
-     * keys. */
-    FIRST_ROWS = 1000,
-    /* at this number of rows, the sums for the mean row size are halved, so that newer rows have more weight */
-    ROWS_BEFORE_HALVING = 1 << 20,
+    FIRST_ROWS = 1000, /* a start samples this many raw keys, and as many versioned keys */
     /* An idle store whose syncs took at least PROBE_ABOVE_MS syncs once in PROBE_SECONDS. Otherwise nobody would learn
      * that its disk is well again. */
     PROBE_ABOVE_MS = 10,
@@ -45,16 +41,6 @@ void region_stats_sample(struct region_store *rs, uint32_t ns, struct bytes key)
     if (len > 0)
         memcpy(s->key + 4, key.data, len);
     s->len = (uint32_t)len + 4;
-}
-
-void region_stats_row(struct region_store *rs, size_t key_len, size_t value_len)
-{
-    if (rs->traffic.row_count >= ROWS_BEFORE_HALVING) { /* so that newer rows have more weight */
-        rs->traffic.row_count /= 2;
-        rs->traffic.row_bytes /= 2;
-    }
-    rs->traffic.row_count++;
-    rs->traffic.row_bytes += key_len + value_len;
 }
 
 static int compare_samples(const void *a, const void *b)
@@ -151,7 +137,7 @@ static void update_sync_time(struct region_store *rs)
     rs->stats.sync_ms = sorted[(count - 1) / 2];
 }
 
-/* Estimates the number of bytes and keys on this store. */
+/* Estimates the number of bytes on this store. */
 static void update_size(struct region_store *rs)
 {
     rs->stats.storage = rs->maintenance.storage;
@@ -164,9 +150,6 @@ static void update_size(struct region_store *rs)
     rs->stats.approx_bytes = table_bytes + (rs->traffic.written_bytes < engine->memtable_bytes
                                                 ? rs->traffic.written_bytes
                                                 : engine->memtable_bytes);
-    uint64_t mean_row_bytes =
-        rs->traffic.row_count > 0 ? rs->traffic.row_bytes / rs->traffic.row_count : 0;
-    rs->stats.approx_keys = mean_row_bytes > 0 ? rs->stats.approx_bytes / mean_row_bytes : 0;
 }
 
 void region_stats_update(struct region_store *rs)
@@ -183,8 +166,8 @@ static err_t sample_row(void *user, struct bytes key, uint64_t version, struct b
 {
     struct region_store *rs = user;
     (void)version;
+    (void)value;
     region_stats_sample(rs, FIRST_NAMESPACE, key);
-    region_stats_row(rs, key.len, value.len);
     return ERR_OK;
 }
 
@@ -228,6 +211,15 @@ void region_stats_close(struct region_store *rs)
 const struct region_stats *region_stats(const struct region_store *rs)
 {
     return &rs->stats;
+}
+
+uint64_t region_store_keys(const struct region_store *rs)
+{
+    uint64_t keys = 0;
+    for (size_t i = 0; i < rs->ranges.count; i++)
+        if (rs->ranges.items[i]->region != NULL)
+            keys += region_load_keys(&rs->ranges.items[i]->region->load);
+    return keys;
 }
 
 struct tally *region_tally(struct region_store *rs)

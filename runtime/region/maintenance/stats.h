@@ -31,8 +31,6 @@ struct region_traffic {
     uint64_t written_bytes;                   /* keys and values, since the start */
     uint64_t last_written_bytes, last_cpu_ns; /* `written_bytes` and env_cpu() at the last update */
     uint64_t new_read_bytes;                  /* since the last update */
-    /* number and total size of the rows that were read or written, for the mean size of a row; newer ones count more */
-    uint64_t row_count, row_bytes;
 };
 
 /* The times of the latest syncs of the log. */
@@ -55,8 +53,6 @@ void region_stats_update(struct region_store *rs);
 void region_stats_sample(struct region_store *rs, uint32_t ns, struct bytes key);
 /* Returns how many of the sampled keys are in the region. */
 uint32_t region_stats_samples_in(const struct region *r);
-/* Called for each row that is read or written: updates the mean size of rows. */
-void region_stats_row(struct region_store *rs, size_t key_len, size_t value_len);
 /* Returns the new value of a decayed mean of events per second. `mean`: the old value; `count`: number of events in the
  * last `seconds`. */
 double region_stats_decay(double mean, uint64_t count, double seconds);

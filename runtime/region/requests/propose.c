@@ -437,8 +437,6 @@ static void count_write(struct region_store *rs, const struct region_write *w)
         rs->stats.conflicts += region_write_result(w, i)->rc == ERR_CONFLICT;
         region_stats_sample(rs, c->namespace_id, c->key);
         tally_add(&rs->tally, c->namespace_id, TALLY_WRITTEN_BYTES, w->bodies[i].len);
-        if (c->kind == COMMAND_RAW_PUT || c->kind == COMMAND_CAS)
-            region_stats_row(rs, c->key.len, c->value.len);
     }
 }
 

@@ -360,8 +360,6 @@ static void get_end(struct region_store *rs, struct region_read *q, err_t rc)
     count_reads(q->wait.region, q->ns, q->context.zone, 1,
                 rc == ERR_OK ? q->key.len + q->value->len : 0);
     region_stats_sample(rs, q->ns, q->key);
-    if (rc == ERR_OK)
-        region_stats_row(rs, q->key.len, q->value->len);
     q->done(q);
 }
 
@@ -569,10 +567,6 @@ static void scan_done(struct env_job *job)
     count_reads(r, s->args.ns, s->context.zone, s->rows, s->row_bytes);
     if (s->context.is_charged && s->rows > 1)
         quota_charge(quota_of(&rs->quotas, s->args.ns), (double)s->rows - 1, /* seconds */ 0);
-    if (s->rows > 0) {
-        rs->traffic.row_count += s->rows;
-        rs->traffic.row_bytes += s->row_bytes;
-    }
     if (s->job.may_rest && s->row_bytes >= rs->config.limits.link_bytes)
         region_share_rest(rs, s->args.ns, s->job.item.place.due, /* free_ns */ 0);
     s->done(s);
