@@ -196,8 +196,8 @@ Before version 6, a reply is limited to {size SCRIPT_APP_REDIS_VALUES_MAX}.
 | key ranges in the day of load | {count DAY_BANDS} |
 | regions in a cluster, for the day of load to record their placement | {count DAY_LAYOUT_REGIONS} |
 | the table of [hard rules](policies.md) | {size PD_RULES_BYTES_MAX} |
-| [quotas](quotas.md) in a folder | {count QUOTAS_MAX}, of which {count lua/lib/quotas/files.lua:FAMILIES_MAX} may have a pattern |
-| the table of all limits that quotas set | {size runtime/pd/records/quotas.c:TABLE_BYTES_MAX} |
+| [quotas](quotas.md) in a folder | {count QUOTAS_MAX}, of which {count FAMILIES_MAX} may have a pattern |
+| the table of all limits that quotas set | {size TABLE_BYTES_MAX} |
 | Lua instructions of one run of a policy | {option policy.instructions} |
 | memory of a policy | {option policy.memory_bytes} |
 
@@ -321,7 +321,9 @@ end
 return function(root, read)
   local sources, options = {}, dofile(root .. '/config/schema.lua')
   for _, path in ipairs(SOURCES) do sources[path:match '[^/]*$'] = read(root .. '/' .. path):gsub('/%*.-%*/', '') end
-  return (TEXT:gsub('{(%l+) ([%w_.:]+)}', function(kind, name)
+  return (TEXT:gsub('%b{}', function(placeholder)
+    local kind, name = placeholder:match '^{(%l+) ([%w_.:]+)}$'
+    assert(kind == 'option' or kind == 'days' or kind == 'count' or kind == 'size', 'tools/limits.lua cannot fill ' .. placeholder)
     if kind == 'option' then return option(options, name) end
     local value = constant(sources, name)
     if kind == 'days' then return count(value / (name:find '_MS_' and 86400000 or 86400)) .. ' days' end
