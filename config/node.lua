@@ -219,9 +219,9 @@ return {
     behind_max = 1000000,
     -- The highest rate at which this store receives snapshots, all of them together.
     copy_bytes_per_s = '64MiB',
-    -- Leaders answer reads under a lease, which relies on their clocks. Set it to false on all nodes if virtual
-    -- machines may be paused: reads then wait for a round trip to a majority.
-    lease_reads = true,
+    -- Leaders answer reads under a lease, and save a round trip to a majority. A lease relies on the clock, so a
+    -- virtual machine that was paused may return old values.
+    lease_reads = false,
     -- Leaders report namespaces that keep delaying each other, so that the policy gives them separate regions.
     separate_namespaces = true,
   },

@@ -189,9 +189,9 @@ return {
       doc = 'Log entries that are kept for a lagging replica of a region; above that it gets a snapshot.' },
     { name = 'copy_bytes_per_s', type = 'size', default = '64MiB', min = '1MiB', max = '16GiB', live = true,
       doc = 'Limit on the total rate at which this store receives snapshots.' },
-    { name = 'lease_reads', type = 'boolean', default = true,
-      doc = 'Leaders answer reads under a lease, which relies on their clocks. Set it to false on all nodes if virtual '
-        .. 'machines may be paused: reads then wait for a round trip to a majority.' },
+    { name = 'lease_reads', type = 'boolean', default = false,
+      doc = 'Leaders answer reads under a lease, and save a round trip to a majority. A lease relies on the clock, so a '
+        .. 'virtual machine that was paused may return old values.' },
     { name = 'separate_namespaces', type = 'boolean', default = true,
       doc = 'Leaders report namespaces that keep delaying each other, so that the policy gives them separate regions.' },
   } },

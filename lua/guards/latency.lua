@@ -2,7 +2,7 @@
 --
 -- Requests get slower for many reasons, and this guard blames the policy for two of them. It has put regions far from their
 -- callers, and the other callers of the scope do not gain as much. Or the stores answer slower since its moves, and neither
--- more load, nor a missing store, nor a slower disk explains that. What writes pay for surviving a larger failure is no harm.
+-- more load, nor a missing store, nor a slower disk explains that. What requests pay for surviving a larger failure is no harm.
 
 local TRIP_RISE_MIN_MS, TRIP_FACTOR = 20, 1.5
 local CALLERS_MIN, OPS_MIN = 0.03, 0.2 -- of the scope's requests, and per second: fewer are strays

@@ -3,8 +3,8 @@
 -- How far apart stores and zones are, and what requests take because of that. Each store measures its round trips to
 -- some others, and to at least one in every zone. A pair that has not measured each other is as far apart as its zones.
 --
---   a read    caller <--> leader
---   a write   caller <--> leader <--> the nearest voters that make a majority with it
+--   a write   caller <--> leader <--> the nearest voters that make a majority with it, and a sync
+--   a read    the same without the sync. A leader with a lease (`region.lease_reads`) asks no voters
 
 --- A store of store.list, of the view, or of a hook.
 ---@alias kv.Located { id: any, labels: table<string, string?>, round_trips_ms: table<any, number>? }|kv.Store|kv.RuleStore
@@ -75,13 +75,16 @@ end
 
 --- Returns the ms that a read and a write of a region take for a caller in a zone; nil for what is not known.
 ---@param zone string
----@param leader kv.Located|{ sync_ms: number? }
+---@param leader kv.Located|{ sync_ms: number?, without_leases: boolean? }
 ---@param commit_ms? number
 ---@return number? read_ms
 ---@return number? write_ms
 function distances:latency(zone, leader, commit_ms)
-  local read_ms = self:between(zone, leader)
-  return read_ms, read_ms and commit_ms and read_ms + commit_ms + (leader.sync_ms or 0)
+  local to_leader = self:between(zone, leader)
+  local to_majority = to_leader and commit_ms and to_leader + commit_ms
+  local write_ms = to_majority and to_majority + (leader.sync_ms or 0)
+  if leader.without_leases then return to_majority, write_ms end
+  return to_leader, write_ms
 end
 
 --- Writes a time with as many digits as matter: '0.3', '12', '?'.

@@ -100,6 +100,7 @@ keys = {}
 ---@field write_bytes_per_s number
 ---@field cpu number cores that the store's process keeps busy: 1.5 is one and a half
 ---@field round_trips_ms table<kv.U64, number> to up to 32 other stores, among them the nearest one of each zone
+---@field without_leases boolean its leaders ask a majority before each read: `region.lease_reads` is false
 ---@field sync_ms number usual time to write and sync a batch of the store's log; 0: not known
 ---@field starts number how often it has been started
 ---@field memory_bytes integer resident memory of its process; 0: not known

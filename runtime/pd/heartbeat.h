@@ -59,8 +59,9 @@ struct pd_heartbeat {
     uint64_t regions, leaders, snapshots;
     uint64_t hlc; /* a stamp of its hybrid logical clock; 0: it is a gateway */
     struct storage_starts starts;
-    uint64_t synced; /* number of the last synced log batch: storage_synced() */
-    bool suspect;    /* its clock is wrong, so it serves nothing */
+    uint64_t synced;     /* number of the last synced log batch: storage_synced() */
+    bool suspect;        /* its clock is wrong, so it serves nothing */
+    bool without_leases; /* as in struct pd_store_view */
     bool disk_hangs; /* it only wants the metadata, and is treated as if it sent no heartbeats */
     /* `version`: the newest cluster version that its program knows (STORAGE_VERSION). `min_version`: a program must
      * know at least this cluster version to open its data directory. */

@@ -146,6 +146,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->write_bytes_per_s = heartbeat->write_bytes_per_s;
     s->cpu = heartbeat->cpu;
     s->sync_ms = heartbeat->sync_ms;
+    s->without_leases = heartbeat->without_leases;
     s->usage = heartbeat->usage;
     return ERR_OK;
 }
@@ -257,6 +258,7 @@ struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t no
         .write_bytes_per_s = s->write_bytes_per_s,
         .cpu = s->cpu,
         .sync_ms = s->sync_ms,
+        .without_leases = s->without_leases,
         .usage = s->usage,
         .version = s->version,
         .program = s->program,
@@ -274,4 +276,6 @@ void pd_stores_describe_round_trips(const struct pd_store_view *s, struct value 
         snprintf(id, sizeof id, "%llu", (unsigned long long)s->round_trips[i].store);
         value_set_number(trips, id, s->round_trips[i].ms);
     }
+    if (s->without_leases)
+        value_set_bool(map, "without_leases", true);
 }

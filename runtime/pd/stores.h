@@ -35,6 +35,7 @@ struct pd_store_status {
     uint64_t synced;
     /* from here to `sync_ms`: as in the last heartbeat */
     bool suspect; /* its clock is wrong, so it serves nothing */
+    bool without_leases;
     uint64_t capacity, available;
     uint64_t replicas, snapshots;
     uint64_t pending_writes, uncertainty_ms, rules_digest, policy_revision;
@@ -89,7 +90,8 @@ uint64_t pd_stores_silence_ms(const struct pd_store_status *s, uint64_t now);
 void pd_stores_mark_silent_unsaved(struct pd_stores *t, uint64_t now, uint64_t enough_ms);
 /* Removes gateways without a heartbeat for PD_DOWN_NS. */
 void pd_stores_remove_silent_gateways(struct pd_stores *t, uint64_t now);
-/* Sets the field `round_trips_ms` of a map: a map from the ids of other stores, as texts, to numbers. */
+/* Sets the field `round_trips_ms` of a map: a map from the ids of other stores, as texts, to numbers. Also sets
+ * `without_leases`, if the store's reads take one of these round trips. */
 void pd_stores_describe_round_trips(const struct pd_store_view *s, struct value *map);
 /* Returns the store as policies see it. Valid until the store changes. */
 struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t now);

@@ -87,9 +87,10 @@ static bool has_damage(const struct run_plan *plan)
     return !has_residency(plan) && plan->seed % 23 >= 18 && plan->nodes - plan->joiners >= 3;
 }
 
+/* Five seeds in 29 choose leases instead, which a paused machine would break. */
 static bool has_pauses(const struct run_plan *plan)
 {
-    return plan->seed % 29 >= 24;
+    return plan->seed % 29 / 5 != 3;
 }
 
 static bool has_quotas(const struct run_plan *plan)

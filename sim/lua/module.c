@@ -206,7 +206,7 @@ static uint64_t size_field(lua_State *L, int at, const char *name, uint64_t defa
 }
 
 /* configure(node, { labels =, join =, lua_dir =, capacity =, script_bytes =, instructions =, memory_bytes =,
- * params =, separate_namespaces = }): all fields are optional; `script_bytes` is room beside `capacity`.
+ * params =, separate_namespaces =, lease_reads = }): all fields are optional; `script_bytes` is room beside `capacity`.
  * Call it while the node is down. */
 static int l_configure(lua_State *L)
 {
@@ -230,6 +230,8 @@ static int l_configure(lua_State *L)
     config->policy.memory_bytes = size_field(L, 3, "memory_bytes", config->policy.memory_bytes);
     lua_getfield(L, 3, "separate_namespaces");
     config->region.separate_namespaces = lua_toboolean(L, -1);
+    lua_getfield(L, 3, "lease_reads");
+    config->region.lease_reads = lua_toboolean(L, -1);
     lua_getfield(L, 3, "params");
     if (!lua_isnil(L, -1)) {
         luaL_checktype(L, -1, LUA_TTABLE);

@@ -60,11 +60,12 @@ local sim = {}
 ---@field limits? { instructions: number?, memory_bytes: number? }  for one run of a policy; default: those of a node
 ---@field time_of_day? string           UTC at the start, such as '08:30'; default: midnight
 ---@field separate_namespaces? boolean  the nodes' option region.separate_namespaces; default: false
+---@field lease_reads? boolean          the nodes' option region.lease_reads; default: false
 ---@field log? string                   'info', 'warn', ...: writes the nodes' logs to standard error
 
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
   rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string',
-  redis = 'boolean', replay = 'boolean or number', quotas = 'table', separate_namespaces = 'boolean' }
+  redis = 'boolean', replay = 'boolean or number', quotas = 'table', separate_namespaces = 'boolean', lease_reads = 'boolean' }
 local ADDED_OPTIONS = { distances = 'string' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }
 
@@ -141,7 +142,7 @@ function sim.cluster(options)
   local self = setmetatable({
     seed = o.seed or default_seed(), scripts = folder.of_options(o), deleted = {},
     params = o.params, limits = tables.check_options('limits', o.limits or {}, LIMITS),
-    clock_offset = seconds_of_day(o.time_of_day or '00:00'), separate_namespaces = o.separate_namespaces,
+    clock_offset = seconds_of_day(o.time_of_day or '00:00'), separate_namespaces = o.separate_namespaces, lease_reads = o.lease_reads,
     nodes = {}, count = 0, sync_ms = {}, recorded = {}, by_id = {}, fresh = 0, failures = {}, seen = {},
   }, cluster)
   if o.capture then

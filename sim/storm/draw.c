@@ -59,6 +59,7 @@ static void draw_region(struct storm *s, struct region_config *ret)
     bool small = storm_chance(s, 70 * PERCENT);
     ret->path = "/store";
     struct prng p = prng_fork(&s->prng, /* stream */ 0);
+    ret->without_leases = s->seed % 5 != 0;
     ret->busy_backoff_ms = 20;
     ret->samples = (uint32_t)limits_random(&p, 1, 16);
     ret->max_offset_ms = 500;

@@ -48,6 +48,22 @@ static void plan_fault(struct storm *s, enum storm_fault fault, struct storm_mac
 }
 
 /* Makes the next job of a random lane take `ns` longer. */
+/* In a run without leases, the clocks may stand still too. The wall clock is right again when the machine resumes. */
+static void freeze(struct storm *s, struct storm_machine *m, uint64_t ns)
+{
+    bool is_pause = s->draw.region.without_leases && !sim_world_frozen(m->world) &&
+                    storm_chance(s, 50 * PERCENT);
+    storm_trace(s, "fault", "s%u %s for %.3f s", (unsigned)m->id, is_pause ? "is paused" : "hangs",
+                (double)ns / 1e9);
+    s->result->counts.stalls++;
+    if (is_pause) {
+        sim_world_pause(m->world, ns);
+        sim_world_step_wall(m->world, (int64_t)ns);
+    } else {
+        sim_world_freeze(m->world, ns);
+    }
+}
+
 static void stall(struct storm *s, struct storm_machine *m, uint64_t ns)
 {
     static const char *const names[STORM_LANES] = { "log", "apply", "read", "bulk" };
@@ -174,9 +190,7 @@ void storm_fault_inject(struct storm *s, enum storm_fault fault, struct storm_ma
         stop(s, m);
         return;
     case STORM_FREEZE:
-        storm_trace(s, "fault", "s%u hangs for %.3f s", (unsigned)m->id, (double)ns / 1e9);
-        s->result->counts.stalls++;
-        sim_world_freeze(m->world, ns);
+        freeze(s, m, ns);
         return;
     case STORM_STALL:
         stall(s, m, ns);

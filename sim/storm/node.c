@@ -64,6 +64,7 @@ static void set_config(const struct storm_machine *m, struct config *config)
     config_defaults(config);
     strcpy(config->data_dir, m->config.path);
     config->hlc.max_offset_ms = d->region.max_offset_ms;
+    config->region.lease_reads = !d->region.without_leases;
     config->cluster.count = d->stores;
     for (unsigned i = 0; i < d->stores; i++) {
         struct config_store *store = &config->cluster.stores[i];

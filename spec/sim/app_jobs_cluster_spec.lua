@@ -131,7 +131,7 @@ describe('a job on a cluster', function()
     open({ stores = 6 }, 150, { 'copy/1', 'copy/3', 'copy/5', 'copy/7', 'row/', 'seen/', 'z' })
     c:distances 'a b 200ms\na c 200ms\nb c 200ms'
     app:call('start', 250)
-    wait_for('done', 120)
+    wait_for('done', 240) -- a read takes a round trip to the leader, and one to a voter
     assert_done_once(150)
     local steps = c:admin('app.status', { namespace = 'app' }).procedures[1]
     assert.same({ '.job', true }, { steps.procedure, steps.calls > 15 }) -- else it would have five

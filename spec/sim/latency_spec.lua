@@ -195,6 +195,14 @@ describe('a preview', function()
     assert.is_true(lost.before.write_ms < 35 and lost.after.write_ms > 145)
   end)
 
+  it('spares reads the round trip to a voter if the stores have leases', function()
+    c = continents { lease_reads = true, rules = { near = rule [[may_hold = function(store) return store.labels.area ~= 'ap' end,
+      prefer_leader = function(store) return store.labels.zone == 'fra' end]] } }
+    c:settle(80)
+    assert.near(0, c:latency('fra', 'k/1').read_ms, 1)
+    assert.near(0, preview()['rule near fra'].after.read_ms, 1)
+  end)
+
   it('leaves out the records of Idempotency-Keys, which preferences do not place', function()
     c = continents { rules = { near = rule [[may_hold = function(store) return store.labels.area ~= 'ap' end,
       prefer_leader = function(store) return store.labels.zone == 'fra' end]] } }
@@ -203,8 +211,8 @@ describe('a preview', function()
       may_lead = function(store) return store.labels.area == 'us' end }]])
     c:settle(80)
     local rows = preview()
-    assert.near(0, rows['rule near fra'].before.read_ms, 1)
-    assert.near(0, rows['rule near fra'].after.read_ms, 1)
+    assert.near(10, rows['rule near fra'].before.read_ms, 1)
+    assert.near(10, rows['rule near fra'].after.read_ms, 1)
   end)
 
   it('has none for zones that are near each other', function()

@@ -14,11 +14,11 @@ describe('a cluster on three continents', function()
   end)
   after_each(function() c:close() end)
 
-  it('takes a round trip to the leader for a read, and one more to the nearest voter for a write', function()
+  it('takes a round trip to the leader, and one more to the nearest voter', function()
     c:put('eu/anna', 'Berlin')
     for zone, ms in pairs { fra = 0, ams = 10, nyc = 100, hkg = 200 } do
       local takes = c:latency(zone, 'eu/anna')
-      assert.near(ms, takes.read_ms, 1)
+      assert.near(ms + 10, takes.read_ms, 1)
       assert.near(ms + 10, takes.write_ms, 2)
     end
     assert.near(110, c:latency('iad', 'eu/nobody').write_ms, 2)
@@ -30,8 +30,8 @@ describe('a cluster on three continents', function()
   it('limits what a link carries', function()
     c:put('eu/large', ('x'):rep(200000))
     c:distances 'fra iad 100ms 1MB/s -- a slow line'
-    assert.near(300, c:latency('iad', 'eu/large').read_ms, 10)
-    assert.near(100, c:latency('nyc', 'eu/large').read_ms, 10)
+    assert.near(310, c:latency('iad', 'eu/large').read_ms, 10)
+    assert.near(110, c:latency('nyc', 'eu/large').read_ms, 10)
   end)
 
   it('cuts zones with their clients, single links, and one direction', function()
@@ -49,10 +49,10 @@ describe('a cluster on three continents', function()
 
   it('lets a client that is cut from the leader ask another node', function()
     for _, cut in ipairs { { 'fra', 'iad' }, { 'fra', 'iad', { one_way = true } }, { 'iad', 'fra', { one_way = true } } } do
-      assert.near(100, c:latency('iad', 'eu/anna').read_ms, 2)
+      assert.near(110, c:latency('iad', 'eu/anna').read_ms, 2)
       c:cut(unpack(cut))
       c:run(15)
-      assert.near(110, c:latency('iad', 'eu/anna').read_ms, 2)
+      assert.near(120, c:latency('iad', 'eu/anna').read_ms, 2)
       c:heal()
       c:run(15)
     end
@@ -93,7 +93,7 @@ describe('a cluster on three continents', function()
     assert.same({ ams = 10, nyc = 100, iad = 100, sin = 200, hkg = 200 }, trips)
     local text = tostring(why):gsub('%s+', ' ')
     assert.matches('from the leader: 100 ms to store 1, 10 ms to store 5,', text)
-    assert.matches('from nyc, with 7%d %% of the requests: a read takes 100 ms, a write 11%d ms %- from ams', text)
+    assert.matches('from nyc, with 7%d %% of the requests: a read takes 110 ms, a write 11%d ms %- from ams', text)
   end)
 end)
 

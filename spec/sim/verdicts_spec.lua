@@ -17,12 +17,13 @@ local function load(options)
 end
 
 --- Three zones in Europe, and three in America. The keys are where `where` prefers them.
-local function two_continents(where, scope)
+local function two_continents(where, scope, lease_reads)
   local stores = {}
   for i, zone in ipairs { 'fra', 'ams', 'par', 'nyc', 'iad', 'chi' } do
     stores[i] = { zone = zone, labels = { area = i < 4 and 'eu' or 'us' } }
   end
-  c = sim.cluster { stores = stores, distances = 'area=eu area=us 100ms', rules = { r = rule(where, scope)['rules/r.lua'] } }
+  c = sim.cluster { stores = stores, distances = 'area=eu area=us 100ms', rules = { r = rule(where, scope)['rules/r.lua'] },
+    lease_reads = lease_reads }
 end
 
 --- The keys and their callers are in Europe. Returns a policy that spreads them over three continents.
@@ -74,7 +75,8 @@ describe('a trial undoes', function()
   end)
 
   it('the removal of a rule that has held the leaders', function()
-    two_continents("prefer_leader = function(store) return store.labels.zone == 'fra' end")
+    -- Without leases, a leader in Frankfurt would be no faster: its other voters are in America.
+    two_continents("prefer_leader = function(store) return store.labels.zone == 'fra' end", nil, --[[ lease_reads ]] true)
     for _, key in ipairs { 'user000010', 'user000020', 'user000030', 'user000040' } do c:split(key) end
     load { zone = 'fra' }
     assert_undone('guard latency: .*because of proposals', rule 'merge = false', { warm_up = 120 })
@@ -170,7 +172,7 @@ describe('a trial passes', function()
     assert.same({ 'eu' }, c:holders('user', 'area'))
   end)
 
-  it('slower writes as the price of surviving a continent', function()
+  it('slower reads and writes as the price of surviving a continent', function()
     assert_passed(leave_europe(EU))
     assert.same({ 'ap', 'eu', 'us' }, c:holders('user', 'area'))
   end)

@@ -235,12 +235,14 @@ function comparison:time(sample)
   local has_moved = old.leader ~= sample.leader or table.concat(old.voters, ' ') ~= table.concat(sample.voters, ' ')
   local cause = has_moved and not intent.covers(self.rules, sample.from, 'latency') and self:cause_of(sample, old) or nil
   local price_ms = has_moved and self:price_ms(sample, old) or 0
+  local leader = self.survey.stores[sample.leader]
   for zone, share in pairs(sample.zones) do
     local was_read, was_write = self.survey:latency(old, zone)
     local read_ms, write_ms = was_read, was_write
     if has_moved then read_ms, write_ms = self.survey:latency(sample, zone) end
     if was_read and was_write and read_ms and write_ms then
       write_ms = math.max(write_ms - price_ms, math.min(write_ms, was_write))
+      if leader.without_leases then read_ms = math.max(read_ms - price_ms, math.min(read_ms, was_read)) end
       if not cause then read_ms, write_ms = math.min(read_ms, was_read), math.min(write_ms, was_write) end
       by_zone[zone] = { share * sample.reads_per_s, share * sample.writes_per_s, was_read, was_write, read_ms, write_ms }
     end

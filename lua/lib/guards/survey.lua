@@ -38,7 +38,7 @@ local OPS_MIN = 0.01
 ---@field samples table<string, table<kv.U64, number>>  by scope: a region -> how many regions it stands for
 ---@field examined table<kv.U64, kv.Sample|false>  false: the region has no leader
 ---@field count integer  of those
----@field stores table<string, kv.Located|{ sync_ms: number }>
+---@field stores table<string, kv.Located|{ sync_ms: number, without_leases: boolean }>
 ---@field distances kv.Distances
 ---@field commits_ms table<string, number|false>  by leader and voters
 local survey = {}
@@ -212,7 +212,8 @@ function survey.take(view, rules, named, rows)
   local self = setmetatable({ at_ms = view.now, scopes = {}, samples = {}, examined = {}, count = 0, stores = {}, commits_ms = {} }, survey)
   local list = {}
   for store in view:stores() do
-    list[#list + 1] = { id = tostring(store.id), labels = store.labels, round_trips_ms = store.round_trips_ms, sync_ms = store.sync_ms }
+    list[#list + 1] = { id = tostring(store.id), labels = store.labels, round_trips_ms = store.round_trips_ms, sync_ms = store.sync_ms,
+      without_leases = store.without_leases }
     self.stores[tostring(store.id)] = list[#list]
   end
   self.distances = distances.of(list)

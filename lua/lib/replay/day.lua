@@ -191,6 +191,7 @@ function day:store(id, bytes)
   local today = self.stores[id] or { room = 0 }
   local line = { type = 'store', id = id, capacity_bytes = today.capacity_bytes, available_bytes = math.max(0, today.room - bytes) }
   for _, name in ipairs { 'labels', 'flags', 'round_trips_ms' } do line[name] = next(today[name] or {}) and today[name] end
+  line.without_leases = today.without_leases
   return line
 end
 

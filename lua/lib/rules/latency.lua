@@ -25,6 +25,7 @@ local RATE_SECONDS = 60    -- `request_zones` is about so long a time
 ---@field stores kv.Located[]  those that are up
 ---@field zones string[]       of these stores
 ---@field params table         of placement.lua
+---@field without_leases boolean  reads wait for a majority, as writes do
 ---@field commits table<kv.Terms, table<integer, table<string, number>>>  by the number of voters, and the leader's zone
 local geography = {}
 geography.__index = geography
@@ -33,15 +34,16 @@ geography.__index = geography
 ---@return kv.Geography
 local function geography_of(rules)
   if rules.geography then return rules.geography end
-  local all, stores, zones, seen = {}, {}, {}, {}
+  local all, stores, zones, seen, without_leases = {}, {}, {}, {}, false
   for store in rules.view:stores() do
     local located = { id = store.id, labels = store.labels, round_trips_ms = store.round_trips_ms }
+    without_leases = without_leases or store.without_leases
     local zone = distances.zone_of(located)
     all[#all + 1] = located
     if store.state == 'up' then stores[#stores + 1], zones[#zones + 1], seen[zone] = located, not seen[zone] and zone or nil, true end
   end
   rules.geography = setmetatable({ rules = rules, distances = distances.of(all), stores = stores, zones = zones, commits = {},
-    params = values_of(require('placement').params) }, geography)
+    params = values_of(require('placement').params), without_leases = without_leases }, geography)
   return rules.geography
 end
 
@@ -126,10 +128,11 @@ end
 function geography:scores(region)
   local terms, leader = self.rules:at(region).terms, region.leader and self.rules.view:store(region.leader)
   local home, commits = leader and distances.zone_of(leader), self:least_commits(terms, region.replicas)
-  local callers, writes = self:callers(region, home), region.writes_per_s / math.max(region.reads_per_s + region.writes_per_s, 1e-9)
+  local callers, ops_per_s = self:callers(region, home), region.reads_per_s + region.writes_per_s
+  local waiting = (self.without_leases and ops_per_s or region.writes_per_s) / math.max(ops_per_s, 1e-9) -- share that needs a majority
   local ms, scores, best = {}, { leader = {}, voter = {} }, nil
   for _, zone in ipairs(self.zones) do
-    ms[zone] = BASE_MS + writes * (commits[zone] or UNMEASURED_MS)
+    ms[zone] = BASE_MS + waiting * (commits[zone] or UNMEASURED_MS)
     for caller, share in pairs(callers) do ms[zone] = ms[zone] + share * self:between(caller, zone) end
   end
   for _, store in ipairs(self.stores) do
@@ -144,7 +147,7 @@ function geography:scores(region)
   local stays = home and ms[home] and -scores.leader[home] < clear_gain
   local centre = stays and home or best
   for _, zone in ipairs(self.zones) do
-    scores.voter[zone] = score(ms[centre] + writes * (zone == centre and 0 or self:between(centre, zone)), ms[centre])
+    scores.voter[zone] = score(ms[centre] + waiting * (zone == centre and 0 or self:between(centre, zone)), ms[centre])
   end
   return scores
 end

@@ -108,6 +108,7 @@ struct pd_heartbeat node_reports_store(const struct node *n)
                                       .synced = storage_synced(n->store),
                                       .suspect = s->clock_suspect,
                                       .disk_hangs = n->disk_hangs,
+                                      .without_leases = !n->config.region.lease_reads,
                                       .uncertainty_ms = region_uncertainty_ms(n->regions),
                                       .version = STORAGE_VERSION,
                                       .rules_digest = script_host_rules_digest(n->scripts),

@@ -463,8 +463,8 @@ static void check_basis(struct procedure_queue *q, struct region_info *region)
     uint32_t ns = (uint32_t)q->id[1];
     if (region_info(q->owner->node->regions, q->id[0], region) == ERR_OK && region->leads &&
         !region->fenced &&
-        (node_apps_find(q->owner->apps, ns, &app, NULL) == ERR_OK || q->runs_without_app ||
-         node_txn_is_redis(q->owner->txn, ns)))
+        (node_apps_find(q->owner->apps, ns, &app, NULL) == ERR_OK || app.needs_regions ||
+         q->runs_without_app || node_txn_is_redis(q->owner->txn, ns)))
         now = (struct queue_basis){ region->term, region->version, app.revision };
     if (now.term == 0 || q->has_missed || memcmp(&now, &q->basis, sizeof now) != 0)
         procedure_waiters_wake_all(&q->waiters);

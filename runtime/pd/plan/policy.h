@@ -146,6 +146,8 @@ struct pd_store_view {
     struct pd_program program;
     const struct pd_round_trip *round_trips;
     size_t round_trip_count;
+    bool
+        without_leases; /* its leaders ask a majority before each read: region.lease_reads is false */
     /* The store knows the true time within an interval of this length. The interval grows when stamps run ahead of the
      * store's clock. 0: not known. */
     uint64_t uncertainty_ms;

@@ -19,7 +19,7 @@ static const char field_names[] =
     "has_function origin address state labels flags maintenance_ms last_heartbeat_ms capacity_bytes "
     "available_bytes cpu sync_ms text start_key leader voters learners bytes keys middle_key age_ms "
     "cooldown_ms forced from to to_learner reads_per_s writes_per_s read_bytes_per_s "
-    "write_bytes_per_s request_zones samples regions round_trips_ms cpu_ms_per_s ";
+    "write_bytes_per_s request_zones samples regions round_trips_ms cpu_ms_per_s without_leases ";
 
 /* `words`: each is followed by a space. */
 static bool is_one_of(struct bytes word, const char *words)
@@ -139,6 +139,7 @@ static struct pd_heartbeat read_heartbeat(struct line *l)
                               .suspect = bytes_equal(text(l, "state"), BYTES("suspect")),
                               .cpu = number(l, "cpu"),
                               .sync_ms = number(l, "sync_ms"),
+                              .without_leases = field(l, "without_leases", VALUE_BOOL)->boolean,
                               .version = STORAGE_VERSION,
                               .min_version = STORAGE_VERSION };
     if (h.capacity == 0) /* not reported yet; a real store would do so within seconds */

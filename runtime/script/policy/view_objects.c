@@ -358,6 +358,7 @@ static const struct field store_fields[] = {
     { "memory_bytes", COUNT, AT(usage.memory_bytes) },
     { "p99_ms", RATE, AT(usage.p99_ms) },
     { "round_trips_ms", COMPUTED, 0, push_round_trips },
+    { "without_leases", BOOLEAN, AT(without_leases) },
     { "uncertainty_ms", COUNT, AT(uncertainty_ms) },
     { "expected", COMPUTED, 0, push_expected },
     /* aliases: names of these fields up to version 0.1 */

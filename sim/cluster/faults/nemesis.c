@@ -83,7 +83,7 @@ static void begin_attack(struct nemesis *n, struct bytes key)
         aim(n, &a, &kind);
     if ((n->swarm >> DAMAGE & 1) && number % (n->is_short ? 24 : 4) == 1)
         kind = DAMAGE;
-    if ((n->swarm >> PAUSE & 1) && number % (n->is_short ? 96 : 4) == 2)
+    if ((n->swarm >> PAUSE & 1) && number % (n->is_short ? 96 : 12) == (n->is_short ? 70 : 2))
         kind = PAUSE;
     if (kind == AHEAD || kind == LAG || kind == BOUNCE)
         (void)replicas_find_system_leader(n->c,

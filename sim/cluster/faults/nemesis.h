@@ -39,7 +39,7 @@ struct nemesis_targets {
     struct side_loads *side;
     struct admin *admin;
     bool damages;     /* engines often get bad blocks. Regions must keep three voters */
-    bool pauses;      /* machines are often paused with their clocks, which breaks leases */
+    bool pauses;      /* machines are paused with their clocks, which breaks leases */
     bool obeys_rules; /* no attack moves or merges regions behind the back of the PD leader */
     bool pd;          /* the swarm also has attacks on the PD leader */
     bool

@@ -698,7 +698,7 @@ const struct kind nemesis_kinds[NEMESIS_KINDS] = {
                  "a leader and a learner are cut off, and clients read from the learner what a new leader has "
                  "written; needs four nodes" },
     [PAUSE] = { "pause", begin_pause, end_pause, -1,
-                "a machine and its clocks stop for up to 15 s; in seeds with region.lease_reads = false" },
+                "a machine and its clocks stop for up to 15 s; not in seeds with region.lease_reads" },
     [DAMAGE] = { "damage", begin_damage, end_damage, -1,
                  "an engine has a bad block; or files of some or all engines vanish or fail for a while" },
     [JUMP] = { "jump", begin_jump, end_wall, -1,

@@ -3,6 +3,7 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/must.h"
 #include "base/pb.h"
 #include "base/test.h"
 #include "caller.h"
@@ -436,6 +437,41 @@ TEST(a_store_that_was_paused_during_a_push_runs_old_code_only_with_leases)
         CHECK_EQ(call_at(c, paused), leases ? 1 : 2);
         sim_cluster_free(c);
     }
+}
+
+TEST(a_call_with_a_home_learns_at_once_that_there_is_no_app)
+{
+    unsigned leader;
+    struct sim_cluster *c = start(11, &leader);
+    struct call x = { .caller = { .call = { .ns = NS, .procedure = BYTES("number") },
+                                  .timeout_ns = SECOND,
+                                  .node = GATEWAY,
+                                  .done = call_ended } };
+    must_append(&x.caller.call.home, BYTES("n"));
+    sim_caller_start(c, /* client */ 0, &x.caller);
+    CHECK_EQ(end_call(c, &x), -ERR_NOT_FOUND);
+    sim_cluster_free(c);
+}
+
+/* Each region confirms the revision with a read, and a store has room for only one at a time. */
+TEST(a_call_confirms_its_revision_in_more_regions_than_a_store_reads_at_a_time)
+{
+    unsigned leader;
+    struct sim_cluster *c = start(10, &leader);
+    for (uint8_t key[] = { 0, 0, 0, NS, 'a' }; key[4] <= 'x'; key[4]++, sim_cluster_run(c, SECOND))
+        CHECK(replicas_split_at(c, bytes_from(key, sizeof key)));
+    value_free(try_command(
+        c, "app.push",
+        "{\"namespace\":\"tested\",\"files\":[{\"name\":\"procedures/number.lua\","
+        "\"text\":\"return function(tx) tx:scan { from = 'a', limit = 9 } return 1 end\"}]}"));
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    for (unsigned node = 0; node < STORES; node++) {
+        sim_cluster_node_config(c, node)->region.reads_max = 1;
+        sim_cluster_crash(c, node, SIM_CRASH_KILL, SECOND);
+    }
+    sim_cluster_run(c, 20 * SECOND);
+    CHECK_EQ(call(c, 10 * SECOND), 1);
+    sim_cluster_free(c);
 }
 
 /* So many reads of any store's replica, for a question, find no revision: a merge has just deleted the row. */

@@ -143,7 +143,7 @@ TEST(run_detects_old_values_of_a_paused_leader_unless_leases_are_off)
 /* Executes a run without the attacks in the list `skip`, and returns its trace. The caller frees it. */
 static char *trace_without(const char *skip)
 {
-    struct run_plan plan = make_plan(6, /* nodes */ 1, /* seconds */ 120, "all");
+    struct run_plan plan = make_plan(6, /* nodes */ 1, /* seconds */ 120, "-pause");
     plan.load = "settings"; /* the other side loads would take most of the time */
     char *trace = NULL;
     size_t len = 0;

@@ -124,7 +124,7 @@ function captured:_paused() return self.core.progress.paused end
 ---@param self any
 ---@param options Sim.Options
 return function(self, options)
-  for _, name in ipairs { 'stores', 'zones', 'distances', 'time_of_day', 'log', 'redis', 'separate_namespaces' } do
+  for _, name in ipairs { 'stores', 'zones', 'distances', 'time_of_day', 'log', 'redis', 'separate_namespaces', 'lease_reads' } do
     if options[name] then error(("sim.cluster: the option '%s' does not go with 'capture'"):format(name), 0) end
   end
   local files = {}

@@ -13,6 +13,7 @@ local scan = assert(loadstring(core.scripts()['lib/scan.lua'], '@lib/scan.lua'))
 ---@field params table?                   as given to sim.cluster()
 ---@field limits table                    the same
 ---@field separate_namespaces boolean?    the same
+---@field lease_reads boolean?            the same
 ---@field began number                    when the cluster started, in seconds since 1970 on the clocks of its nodes
 ---@field clock_offset number             seconds from midnight to the start
 ---@field machines integer                how many nodes it can have

@@ -84,7 +84,7 @@ function cluster:_start_new_node(store, join)
   self.count = node
   self.core:configure(node, {
     labels = labels_text(store, node, self:_machine_of(store)), capacity = store.capacity, join = join, lua_dir = cluster.LUA_DIR,
-    script_bytes = script_bytes(self), separate_namespaces = self.separate_namespaces,
+    script_bytes = script_bytes(self), separate_namespaces = self.separate_namespaces, lease_reads = self.lease_reads,
     params = self.params, instructions = self.limits.instructions, memory_bytes = self.limits.memory_bytes,
   })
   self:_place(node, store)
