@@ -99,7 +99,7 @@ static const struct cli_option options[] = {
     { "alert-after", 0, "DURATION",
       "with --follow: the standby alerts when it is this far behind; 0: never (default: 5m)" },
     { "promote", 0, NULL, "let the standby serve, at its last whole moment" },
-    { "as-is", 0, NULL, "with --promote: do without the repository, also for the users" },
+    { "as-is", 0, NULL, "with --promote: do without the repository" },
     { "force", 0, NULL,
       "with --promote: although the first cluster still takes writes, as in a drill" },
     REPOSITORY_CLUSTER_OPTION,

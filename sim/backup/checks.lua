@@ -180,13 +180,13 @@ end
 --- After SIGTERM the repository has all writes. Within a gap that would take a backup, so there the process only has to admit it.
 ---@param pair backup.Pair
 ---@param signal_ms number
----@param said string  the last message of the process
-function checks.last_writes(pair, signal_ms, said)
+---@param code integer  of the process
+function checks.last_writes(pair, signal_ms, code)
   local saved_ms, gap_ms = 0, 0
   for _, its in ipairs(checks.listed(pair)) do
     saved_ms, gap_ms = its.to_ms, its.to_ms > its.from_ms and its.to_ms or gap_ms -- a backup without changes closes no gap
   end
-  local admits_gap = said:find 'may lack writes' and has_any(gap_ms, math.huge, pair.first.losses)
+  local admits_gap = code == 1 and has_any(gap_ms, math.huge, pair.first.losses)
   pair.world:check(saved_ms >= signal_ms or admits_gap, 'backup follow has not saved the last writes after SIGTERM')
 end
 

@@ -1,7 +1,7 @@
 -- A model of a cluster's data: namespaces with rows, the changes that its stores keep, and the true state at each time.
 --
 -- All that survives a restart is in `disk`, so a copy of that table is a copy of the data directories.
--- A change is a line: STAMP NAMESPACE KEY VALUE. The value `-` deletes the key. Namespace 0 has the namespaces, as in region 1.
+-- A change is a line: STAMP NAMESPACE KEY VALUE. The value `-` deletes the key. Namespace 0 has the settings, as in region 1.
 
 local values = require 'backup.values'
 
@@ -274,7 +274,7 @@ end
 ---@param disk table
 ---@param copied_ms number
 function cluster:roll_back(disk, copied_ms)
-  self.disk = values.copy(disk)
+  self.disk, self.world.has_rolled_back = values.copy(disk), true
   local has_changes = self.version >= 7 and self.upgraded_ms <= copied_ms -- else they were only in memory
   for _, store in ipairs(self.stores) do store.pending, store.since = {}, has_changes and store.since or self:tick() end
   self:note_state()

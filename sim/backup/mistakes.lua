@@ -17,6 +17,14 @@ return {
     shows_as = 'a promotion gives', seed = 1,
   },
   {
+    name = 'a standby passes over the changes of users and rules', module = 'repository.standby.protection',
+    old = 'if stamp then learn', new = 'if false then learn', shows_as = 'a row before the', seed = 1,
+  },
+  {
+    name = 'the journal ignores the bounds of the rules', module = 'repository.standby.journal',
+    old = "content.changes ~= '' and s.home:bounds()", new = 'false', shows_as = 'outside its rule', seed = 1,
+  },
+  {
     name = 'the stores may drop changes that are not saved', module = 'repository.report',
     old = 'keep_after = self.keep_after or', new = 'keep_after = self.keep_after and self.keep_after + 2 ^ 36 or',
     shows_as = 'although no limit was reached', seed = 7,
@@ -59,7 +67,7 @@ return {
   },
   {
     name = 'a journal entry is applied again without new sequence numbers', module = 'repository.standby.journal',
-    old = 'entry.key)))\n  s.token:commit(nil, rows_in(content))', new = 'entry.key)))', shows_as = 'no commit has granted', seed = 1,
+    old = '(s, entry)\n  s.token:commit(nil, rows_in(content))', new = '(s, entry)', shows_as = 'no commit has granted', seed = 1,
   },
   {
     name = 'the barrier is rounded down', module = 'switchover',

@@ -1,5 +1,7 @@
 -- What the shipped Lua calls in C or through the FFI: host.call() of cli/primitives.c, and the modules `client` and `posix`.
+-- restore.placement runs a policy in C, so it has a model too.
 
+local protection = require 'backup.protection'
 local rows = require 'backup.rows'
 local server = require 'backup.server'
 local storage = require 'backup.storage'
@@ -155,6 +157,7 @@ local function new_client(p)
   function client.check(result) return result end
 
   function client.open(name)
+    if not name then return { admin = function() return p:ask('check an import', function() return {} end) end } end
     local id, db = p:ask('open a namespace', function() return (c:find(name) or {}).id, 'there is no namespace ' .. name end), {}
 
     ---@param step string
@@ -173,7 +176,9 @@ local function new_client(p)
     function db.scan(_, range)
       return with_rows('scan', function(all)
         local found = {}
-        for key, value in values.pairs(all) do found[#found + 1] = key < (range.to or '\255') and { key = key, value = value } or nil end
+        for key, value in values.pairs(all) do
+          found[#found + 1] = key >= (range.from or '') and key < (range.to or '\255') and { key = key, value = value } or nil
+        end
         return found
       end)
     end
@@ -191,7 +196,10 @@ local function new_client(p)
         for key, value in pairs(reads) do
           if value ~= (all[key] or false) then return false end
         end
-        for key, value in pairs(writes) do all[key] = value or nil end
+        for key, value in pairs(writes) do
+          protection.check_journal(c, key, value or '')
+          all[key] = value or nil
+        end
         return true
       end)
       if is_committed then return result end
@@ -202,8 +210,22 @@ local function new_client(p)
   return client
 end
 
+--- The rules forbid no store, but replicas take their time to move.
+---@param p backup.Process
+---@return table
+local function new_placement(p)
+  local placement = { find_leak = function() end }
+  function placement.wait(_, _, tick)
+    while not p.is_probe and p.world:chance(p.world.hostility / 2) do
+      p:sleep(500, true)
+      tick()
+    end
+  end
+  return placement
+end
+
 ---@param p backup.Process
 ---@return table<string, table>
-function primitives.models(p) return { host = new_host(p), posix = new_posix(p), client = new_client(p) } end
+function primitives.models(p) return { host = new_host(p), posix = new_posix(p), client = new_client(p), placement = new_placement(p) } end
 
 return primitives

@@ -87,7 +87,7 @@ end
 ---@return fun(name: string): any
 local function new_require(world)
   local function model(name) return setmetatable({}, { __index = function(_, key) return world.task.process.models[name][key] end }) end
-  local loaded, seen = { admin = {}, client = model 'client', posix = model 'posix' }, {}
+  local loaded, seen = { admin = {}, client = model 'client', posix = model 'posix', ['restore.placement'] = model 'placement' }, {}
   local globals = setmetatable({ u64 = values.u64, pairs = values.pairs, host = model 'host' }, { __index = _G })
   function globals.host.record(_, map) return map end
   function globals.require(name)

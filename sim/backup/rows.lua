@@ -1,5 +1,6 @@
 -- The C halves of the commands, which handle rows: backups, restores, and the writes of a standby (cli/backup, cli/repository/changes.c).
 
+local protection = require 'backup.protection'
 local server = require 'backup.server'
 local values = require 'backup.values'
 
@@ -48,7 +49,8 @@ function rows.mechanisms(p)
   function m.create(_, order)
     local lacks = {}
     local head = p:ask('BackupBegin', function()
-      local head = { stamp = c:tick(), users = '[]', policy = '{}', scripts = '{}', namespaces = {} }
+      local head = protection.head(c)
+      head.stamp, head.namespaces = c:tick(), {}
       for id, ns in values.pairs(c.disk.namespaces) do
         head.namespaces[#head.namespaces + 1] = not ns.restoring
           and { id = id, name = ns.name, mode = ns.mode, ['function'] = '', app = '', replicas = 0, rows = values.copy(ns.rows) } or nil
@@ -66,10 +68,28 @@ function rows.mechanisms(p)
 
   function m.divide_changes(changes)
     local lines, settings = {}, {}
-    for line, stamp, id, _, value in changes:gmatch(LINE) do
-      table.insert(id == '0' and settings or lines, id == '0' and { stamp = u64(stamp), namespace = values.from_json(value) } or line)
+    for line, stamp, id, key, value in changes:gmatch(LINE) do
+      local setting = id == '0' and { stamp = u64(stamp), [key] = key == 'row' and value or values.from_json(value) }
+      table.insert(setting and settings or lines, setting or line)
     end
     return { rows = table.concat(lines), settings = settings }
+  end
+
+  function m.group_changes(changes, starts)
+    local groups = {}
+    for i = 1, #starts do groups[i] = '' end
+    for line, _, id, key in changes:gmatch(LINE) do
+      local encoded, at = string.char(0, 0, math.floor(id / 256), id % 256) .. key, 0
+      while starts[at + 1] and starts[at + 1] <= encoded do at = at + 1 end
+      groups[at] = at > 0 and groups[at] .. line or nil
+    end
+    return groups
+  end
+
+  function m.last_client_write(changes)
+    local last = u64(0)
+    for _, stamp in changes:gmatch(LINE) do last = u64(stamp) > last and u64(stamp) or last end
+    return last
   end
 
   --- Returns the rows that an order of write_standby() means.

@@ -16,7 +16,7 @@ Exits with 1 if a seed has failed, and with 3 if all were void.
 ]]
 
 local root = arg[0]:gsub('sim/backup/run%.lua$', '')
-package.path = ('%ssim/?.lua;%scli/lua/?.lua'):format(root, root)
+package.path = ('%ssim/?.lua;%scli/lua/?.lua;%slua/?.lua'):format(root, root, root)
 jit.off() -- each process has new functions, so compiling them does not pay
 collectgarbage('setpause', 400)
 io.stdout:setvbuf 'line'

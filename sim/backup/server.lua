@@ -1,6 +1,7 @@
 -- What a model cluster answers: admin verbs, and the requests of proto/backuppb.proto. Each function returns its answer, or nil and
 -- the text of a refusal. The rules are those of the C file that its section names.
 
+local protection = require 'backup.protection'
 local values = require 'backup.values'
 
 ---@type table<string, fun(c: backup.Cluster, arguments: table): any, string?>
@@ -147,9 +148,7 @@ server['store.list'] = function(c)
 end
 
 server['config.show'] = function() return { storage = { disk_reserve_percent = 0 } } end
-server['policy.pending'] = function(c) return { waits_for = c.world:chance(c.world.hostility / 2) and 'a replica to move' or nil } end
-server['user.list'] = function() return {} end
-server['user.export'] = server['user.list']
+protection.serve(server)
 
 -- ---- runtime/node/backup ----
 
@@ -198,7 +197,10 @@ function server.RestoreRows(c, batch)
     if row.value and count > c.room then return nil, 'DISK_FULL' end
   end
   ns.number = batch.after + #batch.rows
-  for _, row in ipairs(batch.rows) do ns.rows[row.key] = row.value end
+  for _, row in ipairs(batch.rows) do
+    protection.check_row(c, row.value)
+    ns.rows[row.key] = row.value
+  end
   return {}
 end
 

@@ -174,7 +174,7 @@ local function stop_following(pair)
   p:terminate()
   p:join()
   world:check(world.now < began + 30000, 'backup follow does not end in time after SIGTERM')
-  checks.last_writes(pair, began, p.said)
+  checks.last_writes(pair, began, p.code)
   world:count 'orderly stops'
 end
 
@@ -234,7 +234,7 @@ local function fail_over(pair)
   checks.repository(pair)
   pair.storage.outage = not has_repository and world:pick { 'refused', 'hung' } or nil
   local since_ms = pair.reached_ms or 0
-  if has_repository and promote_as_advised(pair, {}) then
+  if has_repository and promote_as_advised(pair, { force = not first.is_gone and '' or nil }) then
     for _, range in ipairs(pair.listed) do since_ms = range.from_ms <= since_ms and math.max(since_ms, range.to_ms) or since_ms end
     world:count 'promotions'
   else

@@ -1,5 +1,7 @@
--- What the users of the first cluster do: they write, in bursts and pauses, and they create, restore and drop namespaces.
+-- What the users of the first cluster do: they write, in bursts and pauses, they create, restore and drop namespaces, and they
+-- change users and rules.
 
+local protection = require 'backup.protection'
 local values = require 'backup.values'
 
 local users = {}
@@ -30,6 +32,8 @@ local function write(c, store)
   local world = c.world
   world:count 'writes'
   if world:chance(0.06) then return change_namespace(c, world:pick { 'carts', 'users', 'old' }) end
+  if world:chance(0.03) then return protection.change(c) end
+  protection.note_write(c, tostring(world.counts.writes))
   local is_pending = world:chance(world.stress == 'pending writes' and 0.9 or 0.1)
   if is_pending then return table.insert(store.pending, tostring(world.counts.writes)) end
   c:write { any_row(c), world:chance(0.5) and any_row(c) or nil }

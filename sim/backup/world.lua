@@ -23,6 +23,8 @@ local values = require 'backup.values'
 ---@field all_awake_ms number            no process is suspended, or hangs, beyond this time
 ---@field stress string?                a kind of fault that each storm has, 'pending writes' or 'slow listings'
 ---@field limits table<string, number>   they replace the program's constants of these names
+---@field editions table<string, table>  of the users and the policy, by the values that were written under them (protection.lua)
+---@field has_rolled_back boolean?
 local world = {}
 
 local RUN_MS_MAX = 3 * 3600000
@@ -32,7 +34,7 @@ local RUN_MS_MAX = 3 * 3600000
 function world.new(seed)
   local self = setmetatable({
     state = seed % 2147483646 + 1, tasks = {}, trace = {}, counts = {}, visits = {}, digests = {}, hostility = 0,
-    processes = {}, limits = {}, all_awake_ms = 0,
+    processes = {}, limits = {}, editions = {}, all_awake_ms = 0,
   }, { __index = world })
   for _ = 1, 10 do self:draw(0, 1) end
   self.now = values.DAY_MS + self:draw(0, 1800000) -- the repository has a folder for each half hour

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A standby that is promoted without its repository gets the users of the first cluster.
+# A standby has the users and revocations of the first cluster from its start on, and locks out nobody who runs it.
 # shellcheck disable=SC2119 source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 repo=$tmp/repo
@@ -9,48 +9,85 @@ clean_up() { stop follower; stop standby; }
 
 "$f" cert authority "$tmp/ca" >/dev/null
 "$f" cert node "$tmp/ca" "$tmp/node" >/dev/null
-for user in anna bob; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/null; done
+for user in anna bob carl nightly thief; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/null; done
 tls="tls = { cert_file = '$tmp/node/node.crt', key_file = '$tmp/node/node.key', ca_file = '$tmp/node/ca.crt' },"
 export FLOTILLA_CERTS=$tmp/anna
-as_bob() { "$f" -e "$second" --certs "$tmp/bob" "$@"; }
+as() { "$f" -e "$second" --certs "$tmp/$1" "${@:2}"; }
 
 cluster_run "$tmp/first" 1 "storage = { ballast_bytes = 0 }, $tls"
 until_does "$f" namespace create orders
 until_does "$f" user create anna
+run 0 "$f" user create thief
+run 0 "$f" user grant thief admin
 run 0 "$f" kv put -n orders order/1 tea
 run 0 "$f" backup init "$repo" --keys "$tmp/keys"
-start_follower --every 500ms
+run 0 "$f" user create nightly
+run 0 "$f" user grant nightly backup
+FLOTILLA_CERTS=$tmp/nightly start_follower --every 500ms
 until_says 'it goes on' cat "$tmp/follower"
+
+case_of 'a cluster keeps its own users, but takes the revocations'
+new_second_cluster own "$tls"
+until_does as carl user create carl
+FLOTILLA_CERTS=$tmp/carl start_standby
+until_says 'keeps its own users' cat "$tmp/standby"
+run 0 "$f" user create bob
+run 0 "$f" user remove bob
+until_says bob as carl cert revoked
+run 0 as carl user list -o raw && out=$(cut -f1 <<<"$out") && is carl
+stop standby
+run 0 "$f" cert unrevoke bob
+
+case_of 'whoever would be locked out is refused before anything changes'
 new_second_cluster second "$tls"
+run 1 as bob restore "$repo" --follow && errs 'not an administrator' && errs --without-users
+run 0 as bob namespace list -o raw && out=$(cut -f2 <<<"$out") && is default
+
+case_of 'the users are in force with the first row'
 start_standby
 until_says 'is loaded' cat "$tmp/standby"
+until_says 'there is no user' bash -c "'$f' -e $second --certs '$tmp/carl' backup create '$tmp/stolen' 2>&1"
+run 0 as thief user list
 
 case_of 'the standby follows a user who comes after the backup'
 run 0 "$f" user create bob
 run 0 "$f" user grant bob read -n orders
+run 0 "$f" user grant bob write -n '*' --prefix l
+run 0 "$f" user remove thief
+run 0 "$f" user create thief
 run 0 "$f" kv put -n orders order/2 coffee
 for name in dropped replaced; do
     run 0 "$f" namespace create $name
     run 0 "$f" user grant bob write -n $name
 done
 until_does has_reached "$(now)" -e "$second"
+run 0 as anna user show bob && says 'read restoring-orders'
+run 3 as bob kv put -n flotilla-standby 'latest users' '[]'
+until_says revoked bash -c "'$f' -e $second --certs '$tmp/thief' status 2>&1"
 
 case_of 'and the rights that end with a namespace'
 for name in dropped replaced; do run 0 "$f" namespace drop $name --yes; done
 run 0 "$f" namespace create replaced
 until_does has_reached "$(now)" -e "$second"
+
+case_of 'it alerts, but stays open to its operator, if the first cluster removes that user'
+run 0 "$f" user create carl
+run 0 "$f" user grant carl admin
+until_does "$f" --certs "$tmp/carl" user remove anna
+until_says 'lets you in all the same' cat "$tmp/standby"
+run 1 as anna backup status && says 'lets you in'
 stop follower
 stop standby
 rm -r "$repo"
 
-case_of 'an import that is refused loses no users, and does not hold up the promotion'
-run 1 as_bob restore "$repo" --promote --as-is && errs 'promoted at the moment' && errs 'lacks the users'
-until_says coffee as_bob kv get -n orders order/2
-
-case_of 'the next attempt restores them'
-run 0 "$f" -e "$second" restore "$repo" --promote --as-is && errs 'users of the first cluster are restored'
-run 0 diff <("$f" user list) <("$f" -e "$second" user list)
-run 0 as_bob kv get -n orders order/1 && is tea
-run 3 as_bob kv put -n orders order/1 milk && errs 'may not write'
-run 0 diff <("$f" namespace list -o raw | cut -f2) <("$f" -e "$second" namespace list -o raw | cut -f2)
+case_of 'that user cannot promote it unasked, and an administrator gets all users and rights'
+run 1 as anna restore "$repo" --promote --as-is && errs 'locked out' && errs --without-users
+export FLOTILLA_CERTS=$tmp/carl
+run 0 as carl restore "$repo" --promote --as-is
+run 0 diff <("$f" user list) <(as carl user list)
+run 0 as bob kv get -n orders order/2 && is coffee
+run 3 as bob kv put -n orders order/1 milk && errs 'may not write'
+for user in anna thief; do run '3|4' as $user status && errs revoked; done
+run 0 diff <("$f" namespace list -o raw | cut -f2) <(as carl namespace list -o raw | cut -f2)
+[ "$failures" = 0 ] || tail -n 30 "$tmp/standby"
 finish

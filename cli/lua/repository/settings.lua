@@ -23,6 +23,7 @@ local REDIS_CLUSTER_VERSION = 5 -- as in a backup
 ---@field name string
 ---@field mode string
 ---@field function string
+---@field origin string?         of a copy (lib/rules/copies.lua)
 ---@field is_new boolean?        this change has created it
 ---@field is_restoring boolean?
 ---@field app string?            the fields from here on are only in the result of settings.namespaces()
@@ -66,7 +67,9 @@ function settings.of_backup(head)
   local all = { users = head.users, policy = head.policy, scripts = head.scripts }
   for _, ns in ipairs(head.namespaces) do
     local app = ns.app ~= '' and cli.json(ns.app) or {}
-    all['namespace:' .. ns.id] = native.to_json { id = ns.id, name = ns.name, mode = ns.mode, ['function'] = ns['function'] }
+    all['namespace:' .. ns.id] = native.to_json {
+      id = ns.id, name = ns.name, mode = ns.mode, ['function'] = ns['function'], origin = ns.origin,
+    }
     all['app:' .. ns.id] = settings.app_text(app)
     all['options:' .. ns.id] = native.to_json { replicas = ns.replicas, still_ms = app.still_ms }
   end
@@ -134,7 +137,7 @@ function settings.head(all, stamp)
     if ns.app ~= '' and ns.still_ms then ns.app = native.to_json { files = cli.json(ns.app).files, still_ms = ns.still_ms } end
     head.namespaces[#head.namespaces + 1] = not ns.is_restoring and {
       id = ns.id, name = ns.name, mode = ns.mode, ['function'] = ns['function'], app = ns.app, replicas = ns.replicas,
-      cluster_version = ns.mode:find '^redis' and REDIS_CLUSTER_VERSION or 0,
+      origin = ns.origin, cluster_version = ns.mode:find '^redis' and REDIS_CLUSTER_VERSION or 0,
     } or nil
   end
   return head

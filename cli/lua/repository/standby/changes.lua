@@ -1,6 +1,7 @@
 -- Which change files continue a generation of a standby, and their division into pieces.
 
 local archive = require 'repository.archive'
+local catalog = require 'repository.catalog'
 local history = require 'repository.history'
 local native = require 'repository.native'
 local settings = require 'repository.settings'
@@ -8,6 +9,7 @@ local settings = require 'repository.settings'
 local changes = {}
 
 local PIECE_BYTES = 64 * 2 ^ 20
+local MARKS_MAX = 16
 
 ---@class repository.Piece  files that are written together
 ---@field rows string[]
@@ -17,6 +19,24 @@ local PIECE_BYTES = 64 * 2 ^ 20
 ---@field next_ms number
 ---@field changed string?  as in a position
 
+---@param backup repository.Backup
+---@return repository.Position
+function changes.position_of(backup)
+  return {
+    backup = backup.name, stamp = backup.stamp, done = backup.stamp, begun = backup.stamp, protected = backup.stamp,
+    done_ms = math.floor(backup.time_ms),
+    marks = backup.marks and { unpack(backup.marks, 1, math.min(#backup.marks, MARKS_MAX)) }, undone = backup.undone and backup.undone[1],
+  }
+end
+
+--- Returns the last good backup. One of another cluster must not replace the data of this one.
+---@param repo repository.Contents
+---@param at repository.Position
+---@return repository.Backup?
+function changes.last_backup(repo, at)
+  return (catalog.last(repo.backups, function(its) return not its.problem and not catalog.are_strangers(at, its) end))
+end
+
 --- Returns how a position changes before the first row of a piece is written, and after the last.
 ---@param at repository.Position
 ---@param piece repository.Piece
@@ -25,7 +45,7 @@ local PIECE_BYTES = 64 * 2 ^ 20
 function changes.steps_of(at, piece)
   local last = piece.last
   return { begun = tostring(last.to > u64(at.begun) and last.to or at.begun), recoveries = last.chain.recoveries },
-    { done = tostring(last.to), done_ms = last.to_ms, next_ms = piece.next_ms, changed = piece.changed }
+    { done = tostring(last.to), protected = tostring(last.to), done_ms = last.to_ms, next_ms = piece.next_ms, changed = piece.changed }
 end
 
 --- Reads files, up to the first damaged one.

@@ -5,12 +5,17 @@
 --
 -- An entry is a piece of changes, or the switch to a generation that was loaded beside the old one. It is stored in a sealed box, which
 -- is compressed, and opens only if all its parts are those of this entry.
+--
+-- If the standby has hard rules, the changes are divided into *groups* for which the same rules hold. Each group gets a box of its own,
+-- which the home places like those rows. The entry then has only the list of the groups.
 
 local cli = require 'cli'
 local default = require 'repository.standby.default'
 local hex = require 'repository.hex'
 local native = require 'repository.native'
 local replica = require 'repository.standby.replica'
+local room = require 'repository.standby.room'
+local scopes = require 'lib.rules.scopes'
 local token = require 'repository.standby.token'
 
 local journal = {}
@@ -23,6 +28,7 @@ local CHANGE_BYTES_MIN = 8 -- for each row that it writes
 ---@field staging integer?     the namespace whose rows replace those of "default"
 ---@field is_cleared boolean?  the old ones are gone
 ---@field basis string?        token.basis_of() the state
+---@field grouped_basis string?  in place of that, so that release 0.7 passes over an entry with groups
 ---@field key string?          in hex
 ---@field parts integer?
 
@@ -99,15 +105,84 @@ local function apply(s, content)
   s.token:commit(is_lost and fields or token.merge(fields, entry.after))
 end
 
+--- Divides changes by the bounds of the hard rules. It leaves out those of dropped namespaces, which no rule covers any more.
+---@param changes string
+---@param targets repository.Target[]
+---@param bounds string[]  of home:bounds()
+---@return table<integer, string[]>  by the index of the bound; 0: before the first
+local function divide(changes, targets, bounds)
+  local starts, indexes, own, groups, names = {}, {}, {}, {}, replica.names()
+  for _, ns in ipairs(targets) do
+    if not ns.target then room.fail(('there is no place for the namespace "%s"'):format(ns.name)) end
+    own[#own + 1] = names[ns.target] and ns or nil
+  end
+  table.sort(own, function(a, b) return a.target < b.target end)
+  local at = 0
+  for _, ns in ipairs(own) do -- the changes have the ids of the first cluster, and the bounds those of the standby
+    local first, beyond = scopes.encode(ns.target), scopes.encode(ns.target + 1)
+    while bounds[at + 1] and bounds[at + 1] <= first do at = at + 1 end
+    starts[#starts + 1], indexes[scopes.encode(ns.id)] = scopes.encode(ns.id), at
+    while bounds[at + 1] and bounds[at + 1] < beyond do
+      at = at + 1
+      local start = scopes.encode(ns.id, bounds[at]:sub(#first + 1))
+      starts[#starts + 1], indexes[start] = start, at
+    end
+    indexes[scopes.encode(ns.id + 1)] = indexes[scopes.encode(ns.id + 1)] or false
+  end
+  for start, index in pairs(indexes) do starts[#starts + 1] = not index and start or nil end
+  table.sort(starts)
+  for i, text in ipairs(native.group_changes(changes, starts)) do
+    local index = text ~= '' and indexes[starts[i]]
+    if index then
+      groups[index] = groups[index] or {}
+      table.insert(groups[index], text)
+    end
+  end
+  return groups
+end
+
+--- Stores an entry in the home, and sets the fields with which it is found.
+---@param s repository.Standby
+---@param entry repository.JournalEntry
+---@param content repository.JournalContent
+---@param targets repository.Target[]
+---@param basis string
+local function store(s, entry, content, targets, basis)
+  local key, boxes, list = native.random_key(), {}, {}
+  local function seal(text) return native.seal(text, native.recipient(key)) end
+  local bounds = content.changes ~= '' and s.home:bounds() or {}
+  for index, texts in pairs(bounds[1] and divide(content.changes, targets, bounds) or {}) do
+    local box = { text = seal(table.concat(texts)), bound = bounds[index] or scopes.encode(0), limit = bounds[index + 1] }
+    boxes[#boxes + 1], list[#list + 1] = box, ('%s %d\n'):format(hex.encode(box.bound), s.home.parts_of(box.text))
+  end
+  local text = seal(encode { changes = bounds[1] and table.concat(list) or content.changes, settings = content.settings })
+  boxes[#boxes + 1] = { text = text }
+  s.home:write_journal(boxes)
+  entry.key, entry.parts, entry[bounds[1] and 'grouped_basis' or 'basis'] = hex.encode(key), s.home.parts_of(text), basis
+end
+
+---@param s repository.Standby
+---@param entry repository.JournalEntry
+---@return repository.JournalContent
+local function load(s, entry)
+  local function read(parts, bound) return native.unseal(s.home.read_journal(parts, bound), hex.decode(entry.key)) end
+  local content, texts = decode(read(entry.parts)), {}
+  if not entry.grouped_basis then return content end
+  for bound, parts in content.changes:gmatch '(%x+) (%d+)\n' do texts[#texts + 1] = read(tonumber(parts), hex.decode(bound)) end
+  content.changes = table.concat(texts)
+  return content
+end
+
 --- Takes the standby to its next state.
 ---@param s repository.Standby
 ---@param before table  the fields of the first commit
 ---@param entry repository.JournalEntry
 ---@param content repository.JournalContent
 function journal.run(s, before, entry, content)
-  local key = native.random_key()
-  entry.key, entry.parts = hex.encode(key), s.home:write_journal(native.seal(encode(content), native.recipient(key)))
-  entry.basis, before.journal = token.basis_of(token.merge(token.merge({}, s.token.state), before)), entry
+  local basis = token.basis_of(token.merge(token.merge({}, s.token.state), before))
+  local targets = (content.settings and replica.new(s.token, s.token.state.generation, content.settings) or s.replica).targets
+  store(s, entry, content, targets, basis)
+  before.journal = entry
   s.token:commit(before, rows_in(content))
   apply(s, content)
 end
@@ -118,7 +193,7 @@ function journal.finish(s)
   local entry = s.token.state.journal
   if not entry then return end
   if entry.staging then cli.warn 'finishing the switch to the backup that was loaded' end
-  local content = decode(native.unseal(s.home.read_journal(entry.parts), hex.decode(entry.key)))
+  local content = load(s, entry)
   s.token:commit(nil, rows_in(content))
   apply(s, content)
 end

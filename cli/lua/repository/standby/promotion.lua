@@ -1,37 +1,39 @@
 -- flotilla restore --promote: ends the restore of a standby. That cannot be undone, so any doubt stops it before it begins.
 
 local catalog = require 'repository.catalog'
+local changes = require 'repository.standby.changes'
 local cli = require 'cli'
 local contents = require 'repository.contents'
 local history = require 'repository.history'
 local home = require 'repository.standby.home'
 local native = require 'repository.native'
 local options = require 'repository.options'
-local posix = require 'posix'
 local progress = require 'repository.progress'
+local protection = require 'repository.standby.protection'
 local reload = require 'repository.standby.reload'
+local replica = require 'repository.standby.replica'
 local room = require 'repository.standby.room'
+local saved_users = require 'restore.users'
 local settings = require 'repository.settings'
 local stamps = require 'repository.stamps'
 local token = require 'repository.standby.token'
 local update = require 'repository.standby.update'
-
-local POLL_MS = 1000
-local WATCH_MS_MAX = 8000 -- for so long it looks for another file
+local users = require 'repository.standby.users'
+local writers = require 'repository.standby.writers'
 
 local function now_ms() return native.describe_process().now_ms end
 
----@param s repository.Standby
+---@param state repository.StandbyState
 ---@param stop_ms number?  of --stopped-at
 ---@return boolean
-local function has_reached(s, stop_ms) return stop_ms ~= nil and u64(s.token.state.done) >= stamps.of_ms(stop_ms) end
+local function has_reached(state, stop_ms) return stop_ms ~= nil and u64(state.done) >= stamps.of_ms(stop_ms) end
 
 --- Returns true if the standby has reached the stop, and no later file has had rows. A stopped cluster may still remove tombstones
 --- and locks, so such rows do not prove that its writes were resumed.
----@param s repository.Standby
+---@param state repository.StandbyState
 ---@param stop_ms number?
 ---@return boolean
-local function ends_at(s, stop_ms) return has_reached(s, stop_ms) and u64(s.token.state.changed or 0) < stamps.of_ms(assert(stop_ms)) end
+local function ends_at(state, stop_ms) return has_reached(state, stop_ms) and u64(state.changed or 0) < stamps.of_ms(assert(stop_ms)) end
 
 --- Returns a time by which the first cluster had resumed its writes after the stop; nil: no change file shows that.
 ---@param s repository.Standby
@@ -42,40 +44,40 @@ local function resumed_ms(s, stop_ms)
   return stop_ms and stamp >= stamps.of_ms(stop_ms) and stamps.ms_of(stamp) or nil
 end
 
---- Looks for a while whether more files follow.
+--- Refuses what can be seen before the standby is taken over, so that its `restore --follow` goes on after a refusal.
 ---@param s repository.Standby
----@param gap string?
----@return string? gap
-local function watch(s, gap)
-  local state = s.token.state
-  local done, until_ms = state.done, posix.now() + math.min(2 * (state.next_ms or 0), WATCH_MS_MAX)
-  while state.done == done and posix.now() < until_ms do
-    cli.sleep(POLL_MS)
-    gap = update.catch_up(s, true)
-  end
-  if state.done ~= done then
-    cli.warn 'the first cluster is still adding changes, which this one will lack: stop the programs that use it'
-  elseif now_ms() - state.done_ms < (state.next_ms or 0) + POLL_MS then
+---@param state repository.StandbyState
+---@param stop_ms number?
+local function check_early(s, state, stop_ms)
+  local all, latest = home.read()
+  if state.protected ~= state.done then latest.users = all.users or '' end
+  protection.refuse_early(s, state, latest, replica.new(s.token, state.generation, all).targets)
+  if not s.repo or not state.done or ends_at(state, stop_ms) then return end
+  local activity = writers.watch(s.repo, state, all, stop_ms)
+  if activity == 'writing' then
+    cli.fail(s.given.force and cli.OK or cli.NO, 'the first cluster is still adding changes of its clients, which this one would lack%s',
+      s.given.force and '' or '. Run `flotilla backup stop-writes` there, or stop the programs that use it. To have two clusters '
+        .. 'that take writes, as in a drill, give --force')
+  elseif activity then
+    cli.warn 'the first cluster is still adding changes, though none is known to be of a client: see that no program uses it'
+  elseif now_ms() - state.done_ms < (state.next_ms or 0) then
     cli.warn 'the first cluster was idle, and may still run: see that no program uses it'
   end
-  return gap
 end
 
 --- Takes what the repository has beyond the standby.
 ---@param s repository.Standby
----@param stop_ms number?
 ---@return string? gap  that no backup closes
-local function take_the_rest(s, stop_ms)
+local function take_the_rest(s)
   local state = s.token.state
   local gap = state.phase == 'following' and update.catch_up(s, true) or nil
   if token.obstacle_of(state) then
     update.run(s)
     gap = update.catch_up(s, true)
   end
-  if not update.last_backup(s) then
+  if not changes.last_backup(s.repo, state) then
     cli.fail(cli.NO, '%s has no good backup of the first cluster: name the right repository, or give --as-is', s.repo.place.name)
   end
-  if not ends_at(s, stop_ms) then gap = watch(s, gap) end
   if gap then cli.warn('%s', gap) end
   s.repo:refresh()
   local needed, later = update.needed_backup(s, gap), update.later_backup(s)
@@ -116,7 +118,7 @@ local function check_complete(s, given, stop_ms, gap)
   if token.obstacle_of(state) then
     cli.fail(native.FAILED, 'the standby has no whole moment, and needs %s from the repository: leave out --as-is',
       state.phase == 'loading' and 'a backup' or 'the rest')
-  elseif stop_ms and not has_reached(s, stop_ms) then
+  elseif stop_ms and not has_reached(state, stop_ms) then
     local advice = given['as-is'] and 'Leave out --as-is to take the rest from the repository'
       or gap and 'Close the gap with `flotilla backup run` in the first cluster and run this again'
       or 'Let `flotilla backup stop-writes` succeed and run this again'
@@ -133,7 +135,7 @@ local function check_complete(s, given, stop_ms, gap)
       given['as-is'] and '' or '. Let `flotilla restore --follow` load it again, or give --as-is to do without it')
   end
   if stop_ms then cli.warn 'the standby has every write up to the stop' end
-  if stop_ms and not ends_at(s, stop_ms) then
+  if stop_ms and not ends_at(state, stop_ms) then
     cli.warn 'rows have changed after that time too. If the first cluster has resumed its writes, this one may lack the last ones'
   end
   if stop_ms and u64(state.stamp or 0) >= stamps.of_ms(stop_ms) then
@@ -158,14 +160,19 @@ local function end_restore(s, given, state)
   elseif state and state.replaced then
     cli.warn('%s, and this standby has none of its writes', state.replaced)
   end
+  if state and state.phase ~= 'promoting' then check_early(s, state, stop_ms) end
   update.open(s, true)
   state = s.token.state
   if state.phase ~= 'promoting' then
-    local gap = s.repo and take_the_rest(s, stop_ms)
+    protection.resume(s)
+    local gap = s.repo and take_the_rest(s)
     if s.repo then check_not_replaced(s.repo, state) end
     check_complete(s, given, stop_ms, gap)
+    local obstacle = users.find_obstacle(s, state, s.home.latest.users)
+    if obstacle then cli.fail(cli.NO, '%s', obstacle) end
     s.token:commit { phase = 'promoting' }
   end
+  protection.finish(s)
   local count, lacking = s.replica:give_names(), settings.lacking(s.replica.settings)
   if lacking then cli.warn('"%s" is left out: it was being restored during the backup', lacking) end
   settings.warn_of_doubts(s.replica.settings)
@@ -173,16 +180,10 @@ local function end_restore(s, given, state)
     math.max(now_ms() - state.done_ms, 0) / 1000, count, count == 1 and '' or 's')
 end
 
---- Does the work of `restore --users`, which needs the repository.
----@param users string
-local function import_users(users)
-  if cli.call('user.list')[1] then return cli.warn 'the cluster has users already, and gets no others' end
-  if users == '' or not cli.json(users)[1] then return cli.warn 'the standby has saved no users, so every client may do everything' end
-  local ok, failure = pcall(cli.call, 'user.import', { users = users })
-  if ok then return cli.warn 'the users of the first cluster are restored. From now on every node checks its clients' end
-  cli.warn('the cluster serves, but lacks the users. Mend the cause, for example create a missing namespace, and run this again. '
-    .. 'Without --as-is it discards them')
-  error(failure, 0)
+--- Release 0.7 has imported the users last, and has kept the home if that failed.
+local function import_left_users()
+  local saved = cli.find_namespace(home.NAME) and saved_users.parse(home.read().users or '') or {}
+  if saved[1] and not cli.call('user.list')[1] then saved_users.import({ users = saved }, {}) end
 end
 
 ---@param s repository.Standby
@@ -197,15 +198,16 @@ return function(s, given, status)
     cli.fail(cli.NO, 'another `flotilla restore` has taken over the standby: stop it, and run this again')
   elseif not ok then
     if room.problem_of(failure) then cli.warn('there is no room for the rest: %s. Make room, or give --as-is', room.problem_of(failure)) end
+    if protection.refusal_of(failure) then cli.warn('%s', protection.refusal_of(failure)) end
     if s.token.state then
       cli.warn('the promotion has not ended, and nothing follows the changes: run this again%s',
         s.token.state.phase == 'promoting' and '' or ', or start --follow')
     end
     error(failure, 0)
   end
-  home.finish(given['as-is'] and import_users or nil)
+  if state and not status.is_standby and not state.protected and not given['without-users'] then import_left_users() end
+  home.finish()
   status = progress.read() -- a process that was suspended must not erase the record of a later `backup follow`
   if token.state_of(status) then cli.call('backup.record_changes', { time_ms = 0, owner = s.token.id, replaces = status.owner }) end
-  cli.warn('the cluster serves. %sIts backups need a repository of their own, or --new-cluster',
-    given['as-is'] and '' or 'If the first cluster had users, run the command with --users in place of --promote. ')
+  cli.warn 'the cluster serves. Its backups need a repository of their own, or --new-cluster'
 end

@@ -10,6 +10,7 @@ local default = require 'repository.standby.default'
 local journal = require 'repository.standby.journal'
 local native = require 'repository.native'
 local posix = require 'posix'
+local protection = require 'repository.standby.protection'
 local replica = require 'repository.standby.replica'
 local room = require 'repository.standby.room'
 local settings = require 'repository.settings'
@@ -17,7 +18,6 @@ local token = require 'repository.standby.token'
 
 local reload = {}
 
-local MARKS_MAX = 16
 -- After a load has filled the disks, the next one waits for more room, or for a time that grows with each failure.
 local MORE_ROOM, WAIT_MS_MIN, WAIT_MS_MAX, BACKOFF = 1.1, 60000, 86400000, 4
 
@@ -27,15 +27,6 @@ local MORE_ROOM, WAIT_MS_MIN, WAIT_MS_MAX, BACKOFF = 1.1, 60000, 86400000, 4
 ---@field free number         the room before it began
 ---@field began_at number     by posix.now()
 ---@field is_loaded boolean?  it has all rows of its backup
-
----@param backup repository.Backup
----@return repository.Position
-local function position_of(backup)
-  return {
-    backup = backup.name, stamp = backup.stamp, done = backup.stamp, begun = backup.stamp, done_ms = math.floor(backup.time_ms),
-    marks = backup.marks and { unpack(backup.marks, 1, math.min(#backup.marks, MARKS_MAX)) }, undone = backup.undone and backup.undone[1],
-  }
-end
 
 --- Drops the namespaces of all generations but the present one, and one that is being loaded.
 ---@param s repository.Standby
@@ -58,8 +49,10 @@ end
 ---@param streams table[]
 ---@return repository.Reload
 local function begin(s, backup, streams)
-  local at, is_beside = position_of(backup), not token.obstacle_of(s.token.state)
-  local new = replica.new(s.token, token.random_hex(8), settings.of_backup(native.read_head(streams)), is_beside)
+  local at, is_beside = changes.position_of(backup), not token.obstacle_of(s.token.state)
+  local head = native.read_head(streams)
+  local new = replica.new(s.token, token.random_hex(8), settings.of_backup(head), is_beside)
+  protection.learn_backup(s, backup, head, s.token.state.backup and changes.is_rolled_back(s.token.state, backup))
   if not is_beside then
     native.check_rows(streams) -- the old one may still be mended
     s.token:commit { phase = 'loading', generation = '', backup = false, marks = at.marks }
@@ -84,7 +77,8 @@ local function write_piece(s, new, piece)
     new.replica = new.replica:after(piece, u64(new.at.done))
     s.replica:drop_others(new.replica)
     room.check_namespaces(#new.replica:uncreated())
-    new.replica:prepare(new.replica:uncreated())
+    protection.learn_piece(s, piece)
+    protection.prepare(s, new.replica, new.replica:uncreated())
   end
   s.token:commit(nil, math.huge)
   s.token:write { namespaces = new.replica.targets, changes = table.concat(piece.rows), from = u64(new.at.done), to = piece.last.to }
@@ -96,7 +90,9 @@ end
 ---@param new repository.Reload
 local function switch(s, new)
   local before, staging = { phase = 'loading', backup = false, generation = new.replica.generation }, nil
-  for name in ('stamp marks recoveries undone done done_ms begun next_ms changed'):gmatch '%S+' do before[name] = new.at[name] or false end
+  for name in ('stamp marks recoveries undone done done_ms begun protected next_ms changed'):gmatch '%S+' do
+    before[name] = new.at[name] or false
+  end
   for _, ns in ipairs(new.replica.targets) do
     if ns.id == replica.DEFAULT_ID and new.replica.is_staged then staging = ns.target end
   end
@@ -119,7 +115,7 @@ function reload.run(s, backup)
   s.reload = new
   room.check_disks(0)
   if not new.is_loaded then
-    new.replica:prepare(new.replica.targets)
+    protection.prepare(s, new.replica, new.replica.targets)
     if not new.replica.is_staged then default.clear(s.token) end
     s.token:commit(nil, math.huge)
     s.token:write { namespaces = new.replica.targets, streams = streams }

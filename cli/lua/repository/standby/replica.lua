@@ -20,7 +20,7 @@ local settings = require 'repository.settings'
 local replica = { DEFAULT_ID = 1 }
 
 local NAME_BYTES = 45 -- of the final name in a temporary one, as in any restore: placement rules know them by it
-local POLL_MS = 500
+local ORIGIN_VERSION = 8 -- of the cluster
 local HAS_STAMPS = { txn = true, redis = true, eventual = true, assertion = true } -- the rows of these modes
 
 ---@class repository.Target: repository.Namespace
@@ -121,6 +121,10 @@ function replica:drop_others(other, kept)
   end
 end
 
+--- Returns true if the cluster can store the origin of a namespace.
+---@return boolean
+function replica.has_origins() return (tonumber(tostring(cli.call('status').cluster_version)) or 0) >= ORIGIN_VERSION end
+
 --- Creates namespaces, unless an earlier attempt has.
 ---@param list repository.Target[]
 function replica:create(list)
@@ -129,6 +133,7 @@ function replica:create(list)
     local arguments = {
       name = ('restoring-%s-%s'):format(ns.name:sub(1, NAME_BYTES), ns.digits), mode = ns.mode, restoring = true,
       replicas = ns.replicas > 0 and ns.replicas or nil, [ns.mode == 'eventual' and 'merge' or 'shard'] = ns['function'],
+      origin = ns.origin and replica.has_origins() and ns.origin or nil,
     }
     local is_default = ns.id == replica.DEFAULT_ID and not self.is_staged
     ns.target = is_default and ns.id or (found[ns.digits] or self.token:call('namespace.create', arguments)).id
@@ -136,22 +141,12 @@ function replica:create(list)
   end
 end
 
---- Creates namespaces, and waits until their regions are on the stores that the placement rules allow.
----@param list repository.Target[]
-function replica:prepare(list)
-  self:create(list)
-  local newest, before = 0, self.token.problem
-  for _, ns in ipairs(list) do newest = math.max(newest, ns.target) end
-  while newest > 0 do
-    local pending = cli.call('policy.pending', { namespace = newest })
-    if not pending.waits_for then
-      if pending.warning then cli.warn('%s', pending.warning) end
-      return self.token:note(before)
-    end
-    self.token:note('it waits for ' .. pending.waits_for)
-    cli.sleep(POLL_MS)
-    self.token:commit() -- ends the wait if another process has taken over
-  end
+--- Returns the present names of the namespaces, by their final ones.
+---@return table<string, string>
+function replica:temporary_names()
+  local present, names = replica.names(), {}
+  for _, ns in ipairs(self.targets) do names[ns.name] = ns.id ~= replica.DEFAULT_ID and present[ns.target] or nil end
+  return names
 end
 
 --- Gives the namespaces the numbers of replicas that the settings say.

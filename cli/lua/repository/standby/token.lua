@@ -24,14 +24,16 @@ local receipts = require 'repository.receipts'
 ---@field done string?        it has all changes up to here
 ---@field done_ms number?
 ---@field begun string?       and no later ones than this
+---@field protected string?   the same as `done`, unless release 0.7 has made the last step, and has passed over the policy
 ---@field next_ms number?     as in the last file
 ---@field changed string?     the first stamp of the last file that had rows
 
----@class repository.StandbyState: repository.Position  release 0.6 reads it too, and copies the last three fields without a look
+---@class repository.StandbyState: repository.Position  earlier releases read it too, and copy unknown fields without a look
 ---@field phase 'loading'|'following'|'promoting'
 ---@field client string       the id of its exactly-once writes
 ---@field generation string
 ---@field replaced string?    says that another cluster has the repository, for a promotion without that
+---@field users string?       the cluster has had the users of the first one (users.lua)
 ---@field journal repository.JournalEntry?
 ---@field token string?       the last sequence number that was granted
 ---@field granted_by string?  the name of the record, if its writer uses no later numbers than that
@@ -69,7 +71,8 @@ function token.state_of(status)
   for _, name in ipairs { 'client', 'generation', 'granted_by' } do
     state[name] = state[name] and tostring(state[name]) -- cli.json() takes many digits for a u64
   end
-  if state.journal and state.journal.basis ~= token.basis_of(state) then state.journal = nil end
+  local entry = state.journal
+  if entry and (entry.basis or entry.grouped_basis) ~= token.basis_of(state) then state.journal = nil end
   return state
 end
 

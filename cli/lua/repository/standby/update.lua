@@ -8,6 +8,7 @@ local history = require 'repository.history'
 local home = require 'repository.standby.home'
 local journal = require 'repository.standby.journal'
 local posix = require 'posix'
+local protection = require 'repository.standby.protection'
 local reload = require 'repository.standby.reload'
 local replica = require 'repository.standby.replica'
 local room = require 'repository.standby.room'
@@ -24,6 +25,7 @@ local AHEAD_MS = 5000       -- rows whose stamps are less far ahead of the stand
 local DISK_BYTES_PER_BYTE = 4 -- of a piece: the journal and the rows, each in the log and in the engine
 
 ---@class repository.Standby
+---@field given repository.Given
 ---@field repo repository.Contents
 ---@field token repository.Token
 ---@field home repository.Home
@@ -33,6 +35,13 @@ local DISK_BYTES_PER_BYTE = 4 -- of a piece: the journal and the rows, each in t
 ---@field filled { at: number, wait_ms: number, free: number, problem: string }?  the last load has filled the disks
 ---@field reason string?              for the load that has begun, as printed
 ---@field list_at number              posix.now() of the next listing of the backups
+---
+---@field planned string?             the policy whose rules hold for all namespaces. From here on, the fields are of protection.lua
+---@field imported string?            the users and namespaces of the last import
+---@field user_problem string?        of that import
+---@field has_own_policy boolean?
+---@field refused table?              the last refusal of rows, if it stands
+---@field ahead repository.Position?  how far it has read since then
 
 --- Takes the standby over, and finishes what was begun. That needs no repository. It must follow any failure.
 ---@param s repository.Standby
@@ -56,7 +65,8 @@ local function prepare(s, piece)
   local dropped = #s.replica.targets - (#new.targets - #uncreated)
   room.check_namespaces(#uncreated - dropped)
   local fits = pcall(room.check_namespaces, #uncreated)
-  new:prepare(fits and uncreated or { unpack(uncreated, dropped + 1) })
+  protection.learn_piece(s, piece)
+  protection.prepare(s, new, fits and uncreated or { unpack(uncreated, dropped + 1) })
   return new
 end
 
@@ -101,20 +111,13 @@ function update.catch_up(s, is_exact)
   return changes.catch_up(s.repo, state, function(piece) write_piece(s, piece) end, is_exact, s.token.stamp)
 end
 
---- Returns the last good backup. One of another cluster must not replace the data of this one.
----@param s repository.Standby
----@return repository.Backup?
-function update.last_backup(s)
-  return (catalog.last(s.repo.backups, function(its) return not its.problem and not catalog.are_strangers(s.token.state, its) end))
-end
-
 --- Returns the last backup if it has more than the standby, which no change files will bring, and the reason.
 ---@param s repository.Standby
 ---@param gap string?
 ---@return repository.Backup?
 ---@return string?
 function update.needed_backup(s, gap)
-  local state, backup = s.token.state, update.last_backup(s)
+  local state, backup = s.token.state, changes.last_backup(s.repo, s.token.state)
   if not backup or backup.name <= state.backup then return nil end
   if changes.is_rolled_back(state, backup) or settings.lacking(s.replica.settings) then return backup, gap end
   local done = u64(state.done)
@@ -133,7 +136,7 @@ end
 ---@param s repository.Standby
 ---@return repository.Backup?
 function update.later_backup(s)
-  local state, backup = s.token.state, update.last_backup(s)
+  local state, backup = s.token.state, changes.last_backup(s.repo, s.token.state)
   if not backup or backup.name <= state.backup or u64(backup.stamp) <= u64(state.done) then return nil end
   return backup.time_ms > state.done_ms + LATER_MS and backup or nil
 end
@@ -142,15 +145,19 @@ end
 ---@param s repository.Standby
 ---@return string? problem
 function update.run(s)
+  protection.resume(s)
   local missing = s.token.state.phase == 'following' and s.replica:missing()
   local problem = missing and ('"%s" was dropped in the standby'):format(missing) or nil
   local backup, reason
   if s.token.state.phase == 'loading' or missing then
     s.repo:refresh()
-    backup = update.last_backup(s)
+    backup = changes.last_backup(s.repo, s.token.state)
     if not backup then cli.fail(cli.NO, '%s has no good backup yet: `flotilla backup follow` makes one', s.repo.place.name) end
   else
-    local gap, lacking = update.catch_up(s), settings.lacking(s.replica.settings)
+    local ok, gap = pcall(update.catch_up, s)
+    if not ok and not (protection.refusal_of(gap) and update.needed_backup(s, '')) then error(gap, 0) end
+    gap = not ok and 'the next changes would reach a forbidden store' or gap
+    local lacking = settings.lacking(s.replica.settings)
     problem = gap or lacking and ('it lacks "%s", which was being restored during its backup'):format(lacking)
     if problem then s.repo:refresh() end
     backup, reason = update.needed_backup(s, problem)
