@@ -515,7 +515,45 @@ static uint32_t move_primary_first(struct txn_op *ops, uint32_t count, struct by
     return moved;
 }
 
-/* Lists a range for the keys of each region. The last one that has room takes all the rest. */
+/* Returns the first part of a key, ('TABLE.INDEX'), if it is an entry of an index (lua/app/tables.lua); else nothing. */
+static struct bytes index_of(struct bytes key)
+{
+    const uint8_t *end = key.len > 2 && key.data[0] == 0xb0 ? memchr(key.data, 0, key.len) : NULL;
+    size_t len = end != NULL ? (size_t)(end - key.data) + 2 : 0;
+    bool is_entry = len > 4 && len < key.len && end[1] == 1 && key.data[1] != '.' &&
+                    memchr(key.data, '.', len) != NULL &&
+                    bytes_compare(bytes_from(end + 2, key.len - len), BYTES("\xff")) <= 0;
+    return bytes_from(key.data, is_entry ? len : 0);
+}
+
+/* The key of an index entry has values of its row, and a hard rule may keep these from the stores of a job's record. */
+static bool is_job_with_entries(const struct attempt *a)
+{
+    if (!bytes_starts_with(a->lock.primary, bytes_from("\xb0.jobs\0\1", 8)))
+        return false;
+    for (uint32_t i = 0; i < a->written.count; i++)
+        if (index_of(a->written.ops[i].key).len > 0)
+            return true;
+    return false;
+}
+
+static bool is_in_same_index(struct bytes key, struct bytes before)
+{
+    return index_of(key).len > 0 && bytes_equal(index_of(key), index_of(before));
+}
+
+/* Lists the first or the last key of a range. For an entry of an index, that is the start or the end of the index. */
+static void put_bound(struct buf *ranges, struct bytes key, bool is_end)
+{
+    struct buf bound = { 0 };
+    must_append(&bound, index_of(key));
+    if (bound.len > 0 && is_end)
+        must_append(&bound, BYTES("\xff"));
+    txn_put_key(ranges, bound.len > 0 ? buf_bytes(&bound) : key);
+    buf_free(&bound);
+}
+
+/* Lists a range for the keys of each region, or of each index. The last one that has room takes all the rest. */
 static void list_ranges(struct attempt *a)
 {
     const struct txn_op *op = a->written.ops + a->commit->primary_ops,
@@ -527,11 +565,12 @@ static void list_ranges(struct attempt *a)
         bool is_last = a->ranges.len + 2 * KEYS_LEN_MAX > txn_limits_default.part.listed_bytes ||
                        !node_routes_find_row(a->commit->txn->node, ns, op->key, &route) ||
                        route.end.len == 0;
-        txn_put_key(&a->ranges, op->key);
+        put_bound(&a->ranges, op->key, /* is_end */ false);
         do
             op++;
-        while (op < end && (is_last || storage_key_compare(ns, op->key, route.end) < 0));
-        txn_put_key(&a->ranges, op[-1].key);
+        while (op < end && (is_last || storage_key_compare(ns, op->key, route.end) < 0 ||
+                            is_in_same_index(op->key, op[-1].key)));
+        put_bound(&a->ranges, op[-1].key, /* is_end */ true);
     }
 }
 
@@ -549,7 +588,7 @@ static void pinned(struct txn_send *s, err_t rc)
             txn_put_key(&a->keys, written->ops[i].key);
     if (has_parts(a) && txn_part_count(t, written->ops, written->count) < written->count)
         a->commit->primary_ops = move_primary_first(written->ops, written->count, a->lock.primary);
-    if (has_parts(a) && a->keys.len > t->limits->part.listed_bytes)
+    if (has_parts(a) && (a->keys.len > t->limits->part.listed_bytes || is_job_with_entries(a)))
         list_ranges(a);
     if (has_parts(a) && a->keys.len > 0)
         env_timer_start(a->env, &a->extension, t->limits->lock_ms * MS / 4);
