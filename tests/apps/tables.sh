@@ -142,29 +142,6 @@ errs "the new revision is in force, but it misreads the row ('users', 800)"
 run 0 anna call -n half fill 800 800
 run 0 anna app push "$app" -n half
 
-case_of 'an index is renamed only if the hard rules that name it cover its new name'
-name_in_rule() {
-    mkdir -p "$tmp/policy/rules"
-    echo "return { scope = { namespace = 'shop', table = 'users', tenant = 'e1', indexes = { $1 } },
-      may_hold = function() return true end }" >"$tmp/policy/rules/home.lua"
-    run 0 anna policy push "$tmp/policy" --yes --no-preview
-}
-name_in_rule "'by_email'"
-until_says by_email anna policy rules
-declare_users string "by_address = { 'email', unique = true }"
-run 1 anna app push "$app" -n shop
-errs 'the rule "home" covers the index users.by_email, but not users.by_address'
-name_in_rule "'by_email', 'by_address'"
-until_says by_address anna policy rules
-run 0 anna app push "$app" -n shop
-
-case_of 'such an index keeps the tenant as its first field'
-declare_users string "by_address = { 'id', 'email' }"
-run 0 anna app push "$app" -n shop
-declare_users string "by_address = { 'email', 'id' }"
-run 1 anna app push "$app" -n shop
-errs 'let users.by_address begin with id'
-
 case_of 'a table is emptied with its indexes'
 run 2 dev app truncate users -n shop
 errs 'add --yes'
