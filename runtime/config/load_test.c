@@ -443,6 +443,8 @@ static const struct {
       "n.lua:3: \u201c1GiB\u201d is not defined" },
     { "return { role = \u2018gateway\u2019 }", "in plain quotes" },
     { "return {\n data_dir = \u201c/var/lib\u201d }", "n.lua:2:" },
+    { "return { address = \u201c127.0.0.1:7700\u201d }", "in plain quotes" },
+    { "return {\n log = { level = error } }", "n.lua:2: error is a function" },
     { "error('no config today')", "no config today" },
     { "return { data_dir = ('x'):rep(1e9) }", "n.lua" },
 };

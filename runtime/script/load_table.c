@@ -1,4 +1,6 @@
 /* Loads config files: Lua code that returns a table. The code runs in the sandbox, with limits. */
+#include <stdio.h>
+
 #include "base/must.h"
 #include "sandbox/marshal.h"
 #include "script.h"
@@ -10,12 +12,21 @@ enum { TABLE_MEMORY = 16 << 20, TABLE_INSTRUCTIONS = 5000000 };
 struct loading {
     struct bytes text;
     const char *chunk; /* "@" and the name of the file, for error messages */
+    bool is_compiled, has_returned;
+    int error_line; /* where the word `error` was read, which is a function and a level of the log; 0: nowhere */
 };
 
 /* The __index of the globals. Lua would read a word without quotes as nil, so its option would keep the default. */
-static int refuse_word(lua_State *L)
+static int read_word(lua_State *L)
 {
     const char *word = lua_type(L, 2) == LUA_TSTRING ? lua_tostring(L, 2) : "?";
+    lua_Debug reader;
+    if (strcmp(word, "error") == 0 && lua_getstack(L, 1, &reader) && lua_getinfo(L, "l", &reader)) {
+        struct loading *loading = lua_touserdata(L, lua_upvalueindex(1));
+        loading->error_line = reader.currentline;
+        lua_pushvalue(L, lua_upvalueindex(2));
+        return 1;
+    }
     for (const char *at = word; *at != '\0'; at++)
         if ((unsigned char)*at >= 0x80) /* LuaJIT takes these bytes for letters */
             return luaL_error(L, "%s is not defined: write text in plain quotes, ' or \"", word);
@@ -28,19 +39,43 @@ static int refuse_word(lua_State *L)
 /* Runs the file, and puts the table that it returns into script_state.value. */
 static int load_table(lua_State *L)
 {
-    const struct loading *loading = lua_touserdata(L, 1);
+    struct loading *loading = lua_touserdata(L, 1);
     if (script_sources_compile(L, loading->text, loading->chunk) != 0)
         return lua_error(L);
+    loading->is_compiled = true;
     lua_newtable(L);
-    lua_pushcfunction(L, refuse_word);
+    lua_pushlightuserdata(L, loading);
+    lua_getglobal(L, "error");
+    lua_pushcclosure(L, read_word, 2);
+    lua_pushnil(L);
+    lua_setglobal(L, "error");
     lua_setfield(L, -2, "__index");
     lua_setmetatable(L, LUA_GLOBALSINDEX);
     lua_call(L, 0, 1);
+    loading->has_returned = true;
     if (!lua_istable(L, -1))
         return luaL_error(L, "%s:1: the file must return a table: return { ... }",
                           loading->chunk + 1);
     script_marshal_read(L, -1, SCRIPT_MARSHAL_STRICT);
     return 0;
+}
+
+/* Explains the mistakes with quotes for which Lua has a message that does not help. */
+static err_t explain(const struct loading *loading, err_t rc, struct err *e)
+{
+    static const char *const typographic[] = { "\u2018", "\u2019", "\u201c", "\u201d" };
+    if (loading->has_returned && loading->error_line > 0)
+        return err_set(e, rc, "%s:%d: error is a function: write text in quotes, as 'error'",
+                       loading->chunk + 1, loading->error_line);
+    for (size_t i = 0;
+         i < sizeof typographic / sizeof *typographic && !loading->is_compiled && e != NULL; i++) {
+        size_t len = strlen(e->msg);
+        if (strstr(e->msg, typographic[i]) == NULL) /* the message shows the line */
+            continue;
+        snprintf(e->msg + len, sizeof e->msg - len, "\nwrite text in plain quotes, ' or \"");
+        break;
+    }
+    return rc;
 }
 
 err_t script_load_table_text(struct bytes text, const char *chunk, struct value **ret,
@@ -54,11 +89,13 @@ err_t script_load_table_text(struct bytes text, const char *chunk, struct value 
     if (rc != ERR_OK)
         return rc;
     must_printf(&chunk_name, "@%s%c", chunk, '\0');
-    struct loading loading = { text, (const char *)chunk_name.data };
+    struct loading loading = { .text = text, .chunk = (const char *)chunk_name.data };
     s->chunk_source = text;
     rc = script_state_run(s, NULL, load_table, &loading, e);
     if (rc == ERR_OK)
         *ret = script_marshal_take(s);
+    else
+        rc = explain(&loading, rc, e);
     script_state_close(s);
     buf_free(&chunk_name);
     return rc;

@@ -240,6 +240,10 @@ run 0 lua "return db:transaction(function(tx)
   return 'b is ' .. tx:get 'b'
 end)"
 says 'b is 4'
+for write in "db:put('never', 1, 5000)" "db:cas_put('never', 0, 1, 5000)" "db:increment('never', 1, 5000)"; do
+    run 1 lua "$write"
+    errs 'a table with: ttl_ms'
+done
 run 1 lua "db:transaction(function(tx) tx:put('never', ''); error 'given up' end)"
 errs 'given up'
 run 0 lua "db:transaction(function(tx) tx:put('never', ''); return false, 'refused' end); return 1"

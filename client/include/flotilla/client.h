@@ -508,8 +508,8 @@ struct flotilla_assertion_page {
     size_t missing_count;
     void *memory; /* memory of the records */
 };
-/* Fetches a page of assertions. The caller frees `ret` with flotilla_assertion_page_free(), also
- * after an error. */
+/* Fetches a page of assertions. The caller frees `ret` with flotilla_assertion_page_free(), also after an error.
+ * If shards are `missing`, it returns FLOTILLA_UNAVAILABLE, and `ret` has the results of the others. */
 FLOTILLA_API int flotilla_assertion_query(struct flotilla *db, uint32_t ns,
                                           const struct flotilla_assertion_filter *query,
                                           struct flotilla_assertion_page *ret,
