@@ -54,7 +54,7 @@ run 0 "$f" -n plain kv load "$tmp/rows"
 run 0 at 4 load "$tmp/rows"
 "$f" -n plain kv dump >"$tmp/plain" || failed 'the strong namespace is not dumped'
 for i in 1 4; do
-    at $i dump >"$tmp/hashed" || failed "node $i does not dump"
+    at $i dump --raw >"$tmp/hashed" || failed "node $i does not dump"
     cmp "$tmp/plain" "$tmp/hashed" || failed "the dump of node $i differs: $(wc -l <"$tmp/hashed") rows"
 done
 run 0 at 2 scan --from order:2998 --to order:3001 --keys-only -o raw
@@ -99,7 +99,7 @@ case_of 'after the leader is killed'
 leader=$(cluster_leader)
 cluster_kill "$leader"
 run 0 at 4 load "$tmp/rows"
-at 4 dump >"$tmp/hashed" || failed 'the gateway does not dump'
+at 4 dump --raw >"$tmp/hashed" || failed 'the gateway does not dump'
 cmp "$tmp/plain" "$tmp/hashed" || failed 'the dump differs'
 
 finish
