@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A standby has the hard rules of the first cluster before its first row, and is not promoted while clients write there. All its keys
 # begin on store 1, in New York, and a rule keeps some on store 2, in Europe. The test searches the files of the stores for them.
-# shellcheck disable=SC2119 source=../setup.sh
+# shellcheck disable=SC2034,SC2119 source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 repo=$tmp/repo writer=''
 # shellcheck source=../lib/follow-lib.sh
@@ -39,7 +39,8 @@ push_rule() {
     run 0 "$f" policy push "$tmp/policy" --yes --no-preview --loosen-rules
 }
 
-node_new "$tmp/first" "$small cluster = { labels = 'area=eu,vault=yes' }," && node_start || die 'the node did not start'
+node_new "$tmp/first" "$small cluster = { labels = 'area=eu,vault=yes' }," || die 'init failed'
+node_start || die 'the node did not start'
 until_does "$f" namespace create orders
 push_rule eu "{ { namespace = 'orders', prefix = 'eu/' }, { namespace = 'default', prefix = 'eu/' }, { namespace = 'tenant-*' } }" \
     "store.labels.area == 'eu'"
