@@ -32,7 +32,7 @@ check 1 'may_lead = function() return 0 end'
 errs 'may_lead returns a number instead of true or false'
 check 1 'may_hold = function(s) return s.labels.eu end'
 errs 'may_hold returns a string instead of true or false'
-check 1 "may_hold = function(s) return s.labels.site:match '^eu%-' end"
+check 1 "may_hold = function(s) return (s.labels.site or ''):match '^eu%-' end"
 errs 'may_hold returns a string instead of true or false'
 check 1 'split_key = function() return 1 end'
 errs 'split_key must return a key'

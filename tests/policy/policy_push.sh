@@ -92,7 +92,7 @@ case_of 'warnings of a rule that cannot hold'
 echo "return { params = { open = { type = 'boolean', default = true, doc = 'x' } },
   may_hold = function(_, params) return params.open end }" >"$tmp/pulled/rules/all.lua"
 run 0 "$f" policy push "$tmp/pulled" --no-preview
-run 0 "$f" policy set rules.all.open false
+run 1 "$f" policy set rules.all.open false
 errs 'rule all cannot hold'
 run 1 "$f" restore "$tmp/backup"
 errs 'rule all forbids store 1'
@@ -101,7 +101,7 @@ errs 'rows may reach stores that a rule forbids'
 errs 'unless you have restored it already'
 
 case_of 'warnings of a misspelt zone or label'
-run 0 "$f" policy set rules.all.open true
+run 0 "$f" policy set rules.all.open true --loosen-rules
 echo "return { params = { scores = { type = 'map', default = { fra = 1 }, doc = 'x' } },
   prefer_leader = function(store, params) return params.scores[store.labels.zone] end }" >"$tmp/pulled/rules/near.lua"
 run 0 "$f" policy push "$tmp/pulled" --no-preview

@@ -235,8 +235,8 @@ static err_t compare_future_keys(const struct pd_view *view, const struct pd_rul
     return rc;
 }
 
-err_t pd_consent_compare(const struct pd_view *view, const struct pd_rules *old,
-                         const struct pd_rules *next, struct err *e)
+static err_t compare_tables(const struct pd_view *view, const struct pd_rules *old,
+                            const struct pd_rules *next, struct err *e)
 {
     err_t rc = old != NULL ? compare_keys(view, old, next, e) : ERR_OK;
     for (size_t i = 0; rc == ERR_OK && old != NULL && i < old->count; i++)
@@ -254,7 +254,7 @@ static err_t compare_with_table_in_force(struct pd *pd, const struct pd_rules *t
     if (pd->waives_consent || pd_rules_digest(table) == pd_rules_digest(pd->rules.table))
         return ERR_OK;
     const struct pd_view view = pd_view_without_regions(pd);
-    return pd_consent_compare(&view, pd->rules.table, table, e);
+    return compare_tables(&view, pd->rules.table, table, e);
 }
 
 err_t pd_consent_check_draft(struct pd *pd, const struct value *draft, const struct pd_rules *table,

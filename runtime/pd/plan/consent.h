@@ -14,11 +14,8 @@
 
 struct pd;
 
-/* Checks that `next` does not loosen `old`, on the stores and namespaces of the view. Keys of namespaces that do not exist
- * yet count too. ERR_FAILED_PRECONDITION names a rule and a store. */
-MUST_USE err_t pd_consent_compare(const struct pd_view *view, const struct pd_rules *old,
-                                  const struct pd_rules *next, struct err *e);
-/* The same for the table that the draft of a revision would bring, and the one in force. */
+/* Checks that the table which the draft of a revision would bring does not loosen the one in force. Keys of namespaces
+ * that do not exist yet count too. ERR_FAILED_PRECONDITION names a rule and a store. */
 MUST_USE err_t pd_consent_check_draft(struct pd *pd, const struct value *draft,
                                       const struct pd_rules *table, struct err *e);
 /* Records in a draft that its table may loosen the one in force. */
@@ -30,5 +27,5 @@ const char *pd_consent_awaited(const struct pd *pd);
 /* From now on no table needs consent. For previews and specs, which show what a policy does. */
 void pd_consent_waive(struct pd *pd);
 
-/* Returns the error for a change that lacks consent. `loosens`: the message of a comparison. */
+/* Returns the error for a change that lacks consent. `loosens`: the message of pd_consent_check_draft(). */
 err_t pd_consent_refuse(const char *loosens, struct err *e);
