@@ -107,7 +107,7 @@ run 0 "$f" cert revoked && says thief
 run 1 "$f" restore "$tmp/all" --users && errs 'has users already'
 
 case_of 'a backup whose rules want more stores and zones, and have a flaw that a push refuses'
-rule own zones "voters = 3, isolate = 'zone'"
+rule own zones "voters = 3, isolate = 'zone', learners = 1, may_learn = function(store) return store.labels.area == 'us' end"
 rule own odd "scope = { namespace = 'orders' }, may_hold = function(store) return store.labels.area end"
 run 1 "$f" policy push "$tmp/own" --yes --no-preview
 files=$(for name in eu zones odd; do printf '{"name":"rules/%s.lua","text":"%s"},' $name "$(<"$tmp/own/rules/$name.lua")"; done)

@@ -123,7 +123,7 @@ end
 
 -- ---- Comparing ----
 
---- Returns true if a rule allows the store of a column no replica of any kind.
+--- Returns true if the hooks of a rule allow the store of a column no replica of any kind.
 ---@param row kv.TableRule
 ---@param column integer
 ---@return boolean
@@ -132,7 +132,7 @@ local function forbids(row, column)
     local answer = row[role] and row[role]:byte(column) or 0
     if answer == 0 or row.reasons[answer] == hooks.NOT_RATED then return false end
   end
-  return true
+  return not row.unlabelled or row.unlabelled:byte(column) == 0
 end
 
 --- Returns the keys that a store must not have, and the rules that say so.

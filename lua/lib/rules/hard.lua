@@ -45,6 +45,7 @@ local PEERS_MAX = 9
 ---@field voter? string      a byte for each store. 0: it may have this role; n: it may not, for reasons[n]
 ---@field learner? string
 ---@field leader? string
+---@field unlabelled? string a byte for each store. 1: it may not vote or learn only for lack of a label, so rows there leak nothing
 ---@field reasons string[]
 ---@field problem? string    why the rule cannot hold
 ---@field prefers_none? string  file, line and name of a preference that gives no allowed store a score above 0
@@ -172,6 +173,26 @@ local function ask(row, stores, allows)
   return table.concat(bytes)
 end
 
+-- Returns `unlabelled` of a row that has its answers, and that limits a label.
+---@param row kv.TableRule
+---@param rule kv.CheckedRule
+---@param stores kv.TableStore[]
+---@param params table
+---@return string?
+local function find_merely_unlabelled(row, rule, stores, params)
+  local bytes, given = {}, rule.given
+  local function allows(hook, store) -- a hook may rely on the label, so an error only means no
+    local ok, answer = hooks.prober(rule, hook)(given[hook], store.shown, params)
+    return ok and answer and answer ~= 0
+  end
+  for i, store in ipairs(stores) do
+    local is_open = row.voter:byte(i) ~= 0 and row.learner:byte(i) ~= 0
+      and (not given.may_hold or allows('may_hold', store) or given.may_learn and allows('may_learn', store))
+    bytes[i] = is_open and '\1' or '\0'
+  end
+  return table.concat(bytes):match '.*\1.*'
+end
+
 ---@param rule kv.CheckedRule
 ---@param stores kv.TableStore[]
 ---@return kv.TableRule  without a range
@@ -199,6 +220,9 @@ local function make_row(rule, stores)
       if not given[hook] then return true end
       return hooks.allows(rule, hook, store, params)
     end)
+  end
+  if row.voter and row.learner and (next(limits) or row.learner_label) then
+    row.unlabelled = find_merely_unlabelled(row, rule, stores, params)
   end
   if row.voter and row.learner and rule.scope.namespace and not row.family then
     row.names = {}

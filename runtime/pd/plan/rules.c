@@ -672,8 +672,12 @@ bool pd_rules_allow_rows(const struct pd_rules *t, const struct pd_rule *rule, u
 {
     struct bytes voter = rule->answers[PD_AS_VOTER], learner = rule->answers[PD_AS_LEARNER];
     size_t column = column_of(t, store);
-    return voter.len == 0 || learner.len == 0 ||
-           (column != ABSENT && (voter.data[column] == 0 || learner.data[column] == 0));
+    if (voter.len == 0 || learner.len == 0)
+        return true;
+    if (column != ABSENT && (voter.data[column] == 0 || learner.data[column] == 0))
+        return true;
+    struct bytes unlabelled = value_get_bytes(rule->fields, "unlabelled", NONE);
+    return column < unlabelled.len && unlabelled.data[column] != 0;
 }
 
 bool pd_rules_are_kept(const struct pd_rules *t, const struct pd_rule *rule,
