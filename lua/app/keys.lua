@@ -22,6 +22,7 @@ local WORD, EXACT = 2 ^ 32, 2 ^ 53
 local byte, char, find, gsub, sub = string.byte, string.char, string.find, string.gsub, string.sub
 local select, type = select, type
 local ffi, i64 = _G.jit and require 'ffi', _G.i64 -- the client has the first, apps the second, and rules neither
+local quote = type((...)) == 'table' and (...).quote or tostring -- in an app, the argument is `native`
 
 ---- Encoding ----
 
@@ -223,8 +224,7 @@ end
 local function decode_from(key, at)
   local part, after = decode_part(key, at)
   if part == nil or not after then
-    local text = i64 and not ffi and native.quote(keys.text(key)) or keys.text(key) -- an app may have passed a stored value
-    error(('the key %s is not one that keys.encode() makes: see its byte %d'):format(text, at), 0)
+    error(('the key %s is not one that keys.encode() makes: see its byte %d'):format(quote(keys.text(key)), at), 0)
   end
   if after > #key then return part end
   return part, decode_from(key, after)

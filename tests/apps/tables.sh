@@ -52,6 +52,9 @@ until_says 'users.email must be unique, and another row has (hidden)' anna app s
 run 1 console "users:insert(db, { id = 'e345', email = 'x' })"
 errs "users.id must be an integer, not 'e345'"
 until_says 'users.id must be an integer, not (hidden)' cat "$node_dir/log"
+run 1 console "db:require('flotilla.keys').decode('e345')"
+errs "the key 'e345' is not one"
+until_says 'the key (hidden) is not one' cat "$node_dir/log"
 run 1 grep e345 "$node_dir/log"
 
 case_of 'a push that would misread rows is refused, also in a namespace without an app'

@@ -71,8 +71,8 @@ static bool may_use(struct redis_conn *c, struct bytes channel, bool write)
     return user_may_use(c->owner, redis_user(c), channel, write);
 }
 
-/* Clients subscribe to the last two together with the first. They get no events there. lua/redis/server.lua has the same
- * list, for scripts. */
+/* Clients subscribe to the last two together with the first. They get no events there. lua/redis/server.lua has the
+ * same list, for scripts. */
 static bool is_of_sentinel(struct bytes channel)
 {
     static const char *const names[] = { "+switch-master", "+sdown", "+sentinel",

@@ -47,8 +47,11 @@ static int l_run_file(lua_State *L)
                                lua_pushfstring(L, "=" SCRIPT_APP_LIBRARY "%s", file->name)) != 0)
         return lua_error(L);
     lua_rawgeti(L, LUA_REGISTRYINDEX, script_app_of(L)->refs.library_globals);
-    lua_setfenv(L, -2);
-    lua_call(L, 0, 1);
+    lua_pushvalue(L, -1);
+    lua_setfenv(L, -3);
+    lua_getfield(L, -1, "native"); /* also as an argument, for files that run outside of apps too */
+    lua_remove(L, -2);
+    lua_call(L, 1, 1);
     return 1;
 }
 

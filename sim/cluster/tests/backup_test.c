@@ -556,9 +556,9 @@ TEST(late_duplicates_of_restored_rows_do_not_replace_newer_values)
     sim_cluster_free(r.c);
 }
 
-/* One store has sent no heartbeat yet, so its software version is unknown. An earlier version would stop at a log entry with a
- * restored row. So the cluster must refuse restored rows until that store has returned, even if the client has skipped
- * the request RestoreBegin. */
+/* One store has sent no heartbeat yet, so its software version is unknown. An earlier version would stop at a log
+ * entry with a restored row. So the cluster must refuse restored rows until that store has returned, even if the client
+ * has skipped the request RestoreBegin. */
 TEST(restored_rows_are_refused_until_the_cluster_has_their_version)
 {
     struct sim_cluster_config config = { .seed = 5, .nodes = NODES, .clients = 2 * NODES };

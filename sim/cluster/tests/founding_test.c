@@ -1,4 +1,4 @@
-/* Most stores lose their disks, and start again with unchanged configs. The old stores have the last copies of the data.
+/* Most stores lose their disks, and start again with unchanged configs. The old stores have the last copies of data.
  * The empty ones wait for those that they know of. If they know none, the two sides must not exchange anything. */
 #include "sim_cluster/cluster.h"
 
