@@ -262,7 +262,8 @@ static void go_home(struct flotilla *f, struct client_op *op, struct bytes home)
     client_route(f, moved);
 }
 
-static void go_on_waiting(struct flotilla *f, struct client_op *op, uint32_t backoff_ms)
+static void go_on_waiting(struct flotilla *f, struct client_op *op, uint32_t backoff_ms,
+                          bool is_in_line)
 {
     uint64_t now = client_now(f), due = now + backoff_ms * MS;
     if (op->call.wait_until == 0) {
@@ -271,6 +272,10 @@ static void go_on_waiting(struct flotilla *f, struct client_op *op, uint32_t bac
     }
     if (net_once_is_in_doubt(&op->once)) {
         client_op_delay(f, op, due + CLIENT_ROUTE_MOST_MS * MS);
+        return;
+    }
+    if (now >= op->call.wait_until && is_in_line && op->call.wait_until != ENDED) {
+        client_op_fail(f, op, FLOTILLA_SERVER_IS_BUSY, CLIENT_NO_BACKOFF, NET_ONCE_NO_TURN);
         return;
     }
     if (now >= op->call.wait_until) {
@@ -298,7 +303,7 @@ bool client_call_continue(struct flotilla *f, struct client_op *op, struct clien
                op->call.wait_until != 0 && client_now(f) >= op->call.wait_until) {
         return false; /* the trace shows what it has waited for */
     } else if (next == NET_ONCE_WAITS || next == NET_ONCE_IN_LINE) {
-        go_on_waiting(f, op, reply->backoff_ms);
+        go_on_waiting(f, op, reply->backoff_ms, next == NET_ONCE_IN_LINE);
     } else if (reply->code == FLOTILLA_CALL_ELSEWHERE) {
         client_op_fail(f, op, FLOTILLA_INTERNAL, CLIENT_NO_BACKOFF,
                        "the server names a home that the call cannot have");

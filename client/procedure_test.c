@@ -4,7 +4,7 @@
 #include "fields/txnpb.h"
 #include "flotilla/procedure.h"
 
-enum { STEPS_MAX = 64, CLOSE = 62, STAMPED = 64, END = -1 };
+enum { STEPS_MAX = 64, CLOSE = 62, STAMPED = 64, IN_LINE = 128, END = -1 };
 #define CLOCK (UINT64_C(1700000000000) << 16)
 
 struct request {
@@ -41,10 +41,11 @@ static void record(struct request *r, struct bytes body)
 
 static void respond(struct fake *s, const struct net_frame *f, int step, const char *home)
 {
-    err_t rc = (err_t)(step & ~STAMPED);
+    err_t rc = (err_t)(step & ~(STAMPED | IN_LINE));
     uint8_t rest[FLOTILLA_KEY_MAX + 64], *at = rest;
     struct buf body = { 0 };
     pb_put_u64(&at, PB_CALL_RESPONSE_HLC, step & STAMPED ? CLOCK : 0);
+    pb_put_u64(&at, PB_CALL_RESPONSE_IS_IN_LINE, (step & IN_LINE) != 0);
     if (rc == ERR_OK || rc == ERR_CALL_REFUSED || rc == ERR_CALL_FAILED)
         pb_put_bytes(&at, PB_CALL_RESPONSE_RESULT, BYTES("\x91\x07"));
     if (rc == ERR_CALL_ELSEWHERE)
@@ -67,7 +68,7 @@ static void serve(struct fake *s)
         record(r, f.body);
         if (p->answers_without_home && r->home[0] == '\0')
             step = ERR_OK;
-        if (step == (ERR_CALL_WAITS | STAMPED) && p->codes[p->next] == step)
+        if ((step & ~IN_LINE) == (ERR_CALL_WAITS | STAMPED) && p->codes[p->next] == step)
             poll(NULL, 0, (int)r->wait_ms);
         is_open = step != CLOSE;
         if (is_open)
@@ -200,6 +201,15 @@ TEST(wait_ends_with_the_timeout)
     CHECK(strstr(p->error.message, "nothing was done") != NULL);
     stop(p, NULL);
     CHECK(p->count >= 2 && p->got[0].wait_ms <= 400);
+}
+
+TEST(call_that_gets_no_turn_is_refused_as_busy)
+{
+    struct play *p = PLAY(ERR_CALL_WAITS | STAMPED | IN_LINE);
+    flotilla_set_timeout(p->db, 800);
+    CHECK_EQ(call(p, "q"), FLOTILLA_SERVER_IS_BUSY);
+    CHECK(strstr(p->error.message, "still queued") != NULL);
+    stop(p, NULL);
 }
 
 static void note_code(void *user, const struct flotilla_result *r)

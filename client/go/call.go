@@ -103,6 +103,9 @@ func (c *Client) CallAt(ctx context.Context, home, procedure string, args ...any
 			if pause < time.Until(waitUntil) {
 				cause = c.wait(ctx, pause, nil)
 			}
+			if cause != nil && done.IsInLine {
+				return nil, interrupted(cause, errorf(ErrServerIsBusy, "%s was still queued behind other calls; nothing was written", procedure))
+			}
 			if cause != nil {
 				return nil, interrupted(cause, errorf(ErrCallWaits, "%s was still waiting; nothing was written", procedure))
 			}

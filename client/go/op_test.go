@@ -427,3 +427,13 @@ func TestTxAfterItsFunction(t *testing.T) {
 		}()
 	}
 }
+
+func TestCallThatGetsNoTurnIsBusy(t *testing.T) {
+	for isInLine, code := range map[bool]Code{true: ErrServerIsBusy, false: ErrCallWaits} {
+		status := &pb.Status{Code: uint32(ErrCallWaits), Detail: &pb.Status_BackoffMs{BackoffMs: 3000}}
+		response := &pb.CallResponse{Status: status, Hlc: helloClock + 1, IsInLine: isInLine}
+		s := newServer(t, func(r *received) { r.answer(response) })
+		_, err := connectTo(t, s).CallAt(within(t, 3*time.Second), "k", "p")
+		fails(t, err, "nothing was written", code)
+	}
+}

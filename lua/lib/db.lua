@@ -141,6 +141,7 @@ return function(host, namespace)
         })
         left = left - CALL_SLICE_MS
       until answer.code ~= 'CALL_WAITS' or left <= 0
+      if answer.no_turn then error('SERVER_IS_BUSY: ' .. answer.no_turn, 0) end
       if method ~= 'call' then print(answer.trace and trace.text(answer.trace) or 'the trace is lost: the call was repeated') end
       if answer.code == 'OK' then return results(nil, unpack(answer.values, 1, answer.count)) end
       if answer.code ~= 'CALL_REFUSED' and answer.code ~= 'CALL_WAITS' then error(answer.code .. ': ' .. answer.message, 0) end

@@ -116,6 +116,10 @@ struct net_once_response {
 struct net_once_response net_once_read_call(err_t code, struct bytes call_response);
 
 /* After the last five, the next request may need a number. */
+/* The message of the ERR_SERVER_IS_BUSY that a caller gets if its time ends after NET_ONCE_IN_LINE. */
+#define NET_ONCE_NO_TURN                                                                           \
+    "the call was still queued behind other calls when its time was over: nothing was done"
+
 enum net_once_next {
     NET_ONCE_END,     /* the response is the result */
     NET_ONCE_UNKNOWN, /* it is still in doubt, and a repeat will probably get the same response */

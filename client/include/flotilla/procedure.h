@@ -24,6 +24,7 @@ extern "C" {
  *     CALL_FAILED         it has raised an error; the message has file and line. So has that of CALL_OVER_BUDGET
  *     NOT_FOUND           there is no such procedure
  *     CALL_WAITS          it was in tx:wait() until the timeout. This result may come up to 2 s after it
+ *     SERVER_IS_BUSY      it was queued behind other calls until the timeout
  *     RESULT_LOST         it was done, but the response was lost, and the result is no longer kept
  *     UNDETERMINED        it may have been done: no node could tell within the timeout
  *

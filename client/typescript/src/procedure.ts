@@ -82,7 +82,8 @@ export async function call(
     }
     const pause = Math.min(status.backoffMs ?? 0, WAIT_SLICE_MS, waitUntil - now());
     if (status.code === Code.CALL_ELSEWHERE && !hasHome && response.home.length > 0) home = response.home;
-    else if (status.code !== Code.CALL_WAITS || now() >= waitUntil) throw errorOf(status);
+    else if (status.code !== Code.CALL_WAITS) throw errorOf(status);
+    else if (now() >= waitUntil) throw errorOf(response.isInLine ? { ...status, code: Code.SERVER_IS_BUSY } : status);
     else if (pause > 0) await cluster.tasks.sleep(pause, limits);
   }
 }

@@ -7,7 +7,7 @@ import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Frame } from '../src/frame.js';
 import { BatchRequest, Context, RawPutRequest, RawScanRequest, Status } from '../src/generated/kvrpc.js';
-import { TxnResponse } from '../src/generated/txnpb.js';
+import { CallResponse, TxnResponse } from '../src/generated/txnpb.js';
 import { Code, FrameKind, Method } from '../src/generated/wirepb.js';
 import { AbortError, type Client, UndeterminedError } from '../src/index.js';
 import { Session, Write } from '../src/session.js';
@@ -44,6 +44,14 @@ test('only a response with a timestamp settles a write in doubt', async (t) => {
   }
   const [db] = await oneNode(t, inTurn(hangUp, answer(Code.OVERFLOW, 9n)));
   await assert.rejects(db.put('k', 'v'), { code: 'OVERFLOW' });
+});
+
+test('a call that gets no turn is refused as busy', async (t) => {
+  for (const isInLine of [true, false]) {
+    const response = CallResponse.create({ status: { code: Code.CALL_WAITS, backoffMs: 3000 }, hlc: 9n, isInLine });
+    const [db] = await oneNode(t, inTurn(CallResponse.encode(response).finish()));
+    await assert.rejects(db.call('p', [], { timeout: 2000 }), { code: isInLine ? 'SERVER_IS_BUSY' : 'CALL_WAITS' });
+  }
 });
 
 test('a number that is too old or too high is replaced', async (t) => {

@@ -20,6 +20,7 @@
 #include "decode/bridge.h"
 #include "http/assertions.h"
 #include "leader_call.h"
+#include "net/once.h"
 #include "node_int.h"
 #include "proto/pdpb.h"
 #include "proto/txnpb.h"
@@ -306,6 +307,8 @@ static void call_result(const void *response, struct node_cluster_request *reque
         }
         value_set_text(result, "code", err_name(status.code));
         value_set_u64(result, "place", r->place);
+        if (r->is_in_line)
+            value_set_text(result, "no_turn", NET_ONCE_NO_TURN);
         if (value_msgpack_decode(from_pb(r->result), &values, NULL) == ERR_OK) {
             value_set_number(result, "count", (double)values->count);
             value_put_copy(value_set(result, "values"), values);

@@ -293,7 +293,10 @@ static void answer_error(struct answer *a, const struct net_status *status)
         set_results(a, "reason", /* is_one */ true);
     if (status->code == ERR_CALL_FAILED)
         set_results(a, "duplicate", /* is_one */ true);
-    if (status->code == ERR_CALL_WAITS)
+    const PbCallResponse *call = status->code == ERR_CALL_WAITS ? DECODE(CallResponse, a) : NULL;
+    if (call != NULL && call->is_in_line)
+        err_set(&a->error, ERR_SERVER_IS_BUSY, NET_ONCE_NO_TURN);
+    else if (status->code == ERR_CALL_WAITS)
         err_set(
             &a->error, ERR_CALL_WAITS,
             "the procedure was still waiting when its time was over: nothing was done; \"wait\" "

@@ -3,7 +3,9 @@
 
 #include "base/must.h"
 #include "base/test.h"
+#include "decode/message.h"
 #include "net/once.h"
+#include "proto/txnpb.h"
 
 static struct value *read_openapi(void)
 {
@@ -148,6 +150,20 @@ TEST(a_write_with_an_unknown_result_is_not_repeated)
 {
     CHECK(!net_once_is_passing(ERR_UNDETERMINED));
     CHECK_EQ(http_data_status(ERR_UNDETERMINED), 504);
+}
+
+TEST(a_call_that_gets_no_turn_is_refused_as_busy)
+{
+    for (int is_in_line = 0; is_in_line < 2; is_in_line++) {
+        struct buf response = { 0 }, out = { 0 };
+        PB_ENCODE(&response, PB(CallResponse, .status = PB(Status, .code = ERR_CALL_WAITS),
+                                .is_in_line = is_in_line));
+        CHECK_EQ(
+            http_data_answer(&(struct http_data){ .op = DATA_CALL }, buf_bytes(&response), &out),
+            http_data_status(is_in_line ? ERR_SERVER_IS_BUSY : ERR_CALL_WAITS));
+        buf_free(&response);
+        buf_free(&out);
+    }
 }
 
 TEST_MAIN()
