@@ -6,7 +6,7 @@ import { copyFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from 'no
 import * as net from 'node:net';
 import { after, test } from 'node:test';
 import { createServer } from 'node:tls';
-import { type Client, ConflictError, connect, type Row, type Transaction } from '../src/index.js';
+import { type Client, ConflictError, connect, type Row, type Transaction, type Value } from '../src/index.js';
 import { until } from './scripted.js';
 
 const { FLOTILLA = '', SCRATCH = '' } = process.env;
@@ -206,10 +206,17 @@ test('procedures', async () => {
     2n ** 62n + 1n,
     null,
     { list: [1, false] },
+    JSON.parse('{ "__proto__": 1, "\\ufeffword": 2 }') as Value,
+    new Map<Value, Value>([[true, 1]]),
+    new Map<Value, Value>([[Buffer.of(0xff), Array<Value>(20).fill(1)]]),
   ];
   assert.deepEqual(await db.call('echo', values), values);
+  const byNumber = new Map([5_000_000_000, 1.5, -1].map((key) => [key, 1]));
+  assert.deepEqual(await db.call('echo', [byNumber]), Object.fromEntries(byNumber));
+  const alike = new Map<Value, Value>([0, '0'].map((key) => [key, typeof key]));
+  assert.deepEqual(await db.call('echo', [alike]), alike);
   assert.equal(await db.call('echo', [], { home: 'count' }), true);
-  assert.equal(String(await db.get('count')), '2');
+  assert.equal(String(await db.get('count')), '4');
   await assert.rejects(db.call('refuse'), { name: 'RefusedError', reason: { why: 'no' } });
   await assert.rejects(db.call('pop', [], { timeout: 2000 }), { code: 'CALL_WAITS' });
   assert.equal((await Promise.all([db.call('pop'), db.put('job', 'one')]))[0], 'one');
