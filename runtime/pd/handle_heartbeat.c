@@ -139,6 +139,7 @@ static void handle_report(struct pd *pd, const struct pd_report *report, struct 
             pd_schedule_plan(pd);
         break;
     }
+    pd_rewinds_see_region(pd, &report->region);
     pd_update_progress(pd, pd_regions_find(&pd->regions, id));
 }
 
@@ -252,6 +253,7 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
         pd_ids_mark_used(&pd->ids, heartbeat.store.id);
         handle_reports(pd, heartbeat.store.id, in, response);
     }
+    pd_rewinds_update(pd, heartbeat.store.id);
     /* Results from another PD session are ignored: each session numbers its operators anew. */
     if (heartbeat.cursor.session == pd->session && !heartbeat.store.gateway)
         end_failed_operators(pd, in);

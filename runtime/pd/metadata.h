@@ -9,6 +9,7 @@
  *   redis         the options of Redis that hold for all nodes
  *   quotas        the limits of namespaces and users
  *   admissions    the new namespaces that take no writes yet
+ *   rewinds       when restores and recoveries took data back in time
  *   revision      the pushed scripts, and the parameters that were set (revisions.h)
  *   apps          namespace -> the revision of its app, without the files
  *   catalog       key -> region, versioned (catalog/engine.h)
@@ -23,6 +24,7 @@
 #include "base/map.h"
 #include "catalog/engine.h"
 #include "pd/admissions.h"
+#include "pd/rewinds.h"
 #include "pd/paused.h"
 #include "pd/quotas.h"
 #include "pd/redis_options.h"
@@ -59,6 +61,7 @@ struct pd_metadata {
     struct pd_redis_options redis;
     struct pd_paused paused;
     struct pd_admissions admissions;
+    struct pd_rewinds rewinds;
     struct pd_quotas quotas;
     struct value *revision; /* NULL: none has arrived */
     struct pd_app *apps;

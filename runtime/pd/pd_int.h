@@ -5,6 +5,7 @@
 #include "catalog/catalog.h"
 #include "catalog/journal.h"
 #include "pd/admissions.h"
+#include "pd/rewinds.h"
 #include "pd/damping.h"
 #include "pd/directives.h"
 #include "pd/ids.h"
@@ -191,6 +192,12 @@ struct pd {
     struct pd_replicas replicas;
     struct pd_rules_state rules;
     struct pd_admissions admissions;
+    struct pd_rewinds rewinds;
+    struct pd_rewinding {
+        struct list waits;   /* of pd_rewinds_wait() */
+        uint64_t until;      /* env_now() at which they stop waiting for stores */
+        uint32_t recoveries; /* the greatest number that a region has reported */
+    } rewinding;
     struct pd_revisions revisions;
     struct pd_guards guards;
     struct pd_apps apps;
@@ -387,6 +394,10 @@ MUST_USE err_t pd_forbidden_check(const struct pd_rules *t, const struct pd_rule
  * worse. Replicas that cannot move count only `with_obstacles`. */
 void pd_forbidden_in_range(struct pd *pd, struct bytes from, struct bytes to, bool with_obstacles,
                            struct err *worst);
+
+/* rewinds.c: notes a region's report; then, after each heartbeat, notes new losses and ends waits. */
+void pd_rewinds_see_region(struct pd *pd, const struct pd_region_view *r);
+void pd_rewinds_update(struct pd *pd, uint64_t sender);
 
 /* admissions.c: admits the new namespaces that no forbidden store has. */
 void pd_admissions_update(struct pd *pd);

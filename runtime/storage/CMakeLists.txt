@@ -9,7 +9,7 @@ add_layer(storage USES base eventual txn backup env fields proto raft mvcc
           store/store.c store/store_init.c store/store_recover.c store/store_records.c store/store_entries.c store/store_maintain.c store/store_relocate.c store/retention.c store/store_apply.c
           store/store_read.c store/store_skip.c store/stretches.c store/store_measure.c store/store_space.c store/store_erase.c range.c chunk.c rows.c data_files.c size.c backup.c history.c
           changes/changes.c changes/files.c changes/read.c
-          damage/doubt.c damage/guard.c damage/holes.c damage/apply_holes.c damage/salvage.c damage/saved_metas.c damage/store_damage.c engine/engine_rocks_clone.c engine/mem_damage.c engine/mem_file.c
+          damage/doubt.c damage/guard.c damage/holes.c damage/keep_rows.c damage/apply_holes.c damage/salvage.c damage/saved_metas.c damage/store_damage.c engine/engine_rocks_clone.c engine/mem_damage.c engine/mem_file.c
   TEST_USES sim_world uv
   TEST_LINKS storage_contract layer_storage_testing
   TESTS changes/changes_test.c start_history_test.c engine/engine_mem_test.c engine/engine_mem_threads_test.c engine/engine_rocks_test.c engine/engine_rocks_space_test.c engine/engine_rocks_model_test.c engine/engine_rocks_damage_test.c engine/row_cache_test.c engine/write_back_test.c engine/engine_shortage_test.c

@@ -23,6 +23,9 @@ lost_majority() {
     gate_begin 3
     gate_write before
     "$flotilla" region split before/01500 >/dev/null || die 'no split'
+    "$flotilla" kv cas counter --expect 0 one >/dev/null && "$flotilla" namespace create app --mode txn >/dev/null || die 'no keys'
+    gate_until 'the namespace serves' "$flotilla" kv put -n app a 1
+    mark=$("$flotilla" kv put -n app a 2 --stamp)
     sleep 0.5 # the last writes reach all stores
 
     # Region 1 is healthy, so every store must refuse to drop its replica: the followers as well as the leader.
@@ -62,6 +65,12 @@ lost_majority() {
     gate_until 'no region lacks anything' gate_is_healthy
     gate_until 'the audit log has the recovery, and its sender' audit_has '\tlocal\t.*\trecover lost=\[2,3\] regions=\[1,\d+\]\t'
     "$flotilla" audit verify >/dev/null || die 'the audit log is damaged'
+
+    # Versions and marks from before may be those of lost writes.
+    version=$("$flotilla" kv cas counter --expect 1 two -o json | grep -oP '"version": *\K\d+')
+    ((version > 10 ** 15)) || die "the version has not leapt: $version"
+    timeout 60 "$flotilla" watch -n app a --mark "$mark" --count 1 2>"$gate_dir/said"
+    grep -q 'from before a restore or a recovery' "$gate_dir/said" || die "the old mark was accepted: $(cat "$gate_dir/said")"
 
     # A store that was given up is refused when it starts again.
     cluster_start 2

@@ -249,7 +249,7 @@ end
 --- Gives the namespaces their names. A new one loses its mark before that, and "default" at the very end.
 ---@param r restore.Run
 local function finish(r)
-  local ids, renames = {}, {}
+  local ids, renames, filled = {}, {}, {}
   for i, target in ipairs(r.targets) do ids[i] = targets.id_of_rows(target) end
   if r.default and r.targets[2] then r.mark:set(marks.all_written(ids)) end -- a repeated restore then accepts the final names
   for _, target in ipairs(r.targets) do
@@ -257,9 +257,13 @@ local function finish(r)
       -- an earlier attempt with --namespace may have marked any of them
       if targets.has_raw_keys(target) and (target == r.mark.target or target.is_continued) then marks.remove(target) end
       renames[#renames + 1] = { id = target.id, name = target.name, restoring = targets.temporary_name(target) }
+    elseif r.version >= 8 then -- the cluster lets their versions leap, like those of the renamed ones
+      filled[#filled + 1] = { id = targets.id_of_rows(target) }
     end
   end
-  if renames[1] then native.request('RestoreEnd', { namespaces = renames }) end
+  if renames[1] or filled[1] then
+    native.request('RestoreEnd', { namespaces = renames[1] and renames, filled = filled[1] and filled })
+  end
   for _, target in ipairs(r.targets) do
     lock.open(target)
     if target.fills then targets.end_fill(target) end

@@ -25,9 +25,12 @@ struct request {
     struct node_call call;
     struct region_barrier barrier;
     struct region_write write;
-    struct command *commands; /* COMMAND_RENAME for each namespace; NULL: this is RestoreBegin */
+    struct command *commands; /* COMMAND_RENAME for each namespace */
     struct bytes *bodies;     /* the encoded commands */
     uint32_t count;
+    const PbRestoreEndRequest *end; /* NULL: this is RestoreBegin */
+    struct pd_wait wait;            /* for the stores to learn of the restore */
+    bool is_noted;
     struct arena arena; /* of `commands`, `bodies`, and their bytes */
 };
 
@@ -260,6 +263,29 @@ static err_t check_and_filter_renames(struct request *q, struct err *e)
     return ERR_OK;
 }
 
+static void stores_have_learned(struct pd_wait *w)
+{
+    struct request *q = container_of(w, struct request, wait);
+    if (w->rc == ERR_OK)
+        region_barrier(q->node->regions, &q->barrier);
+    else
+        end_request(q, ERR_UNAVAILABLE, "the PD leader has changed: try again");
+}
+
+/* No store may serve a restored namespace before it knows that versions and marks from before are void. */
+static void note_restore(struct request *q)
+{
+    struct node *n = q->node;
+    for (uint32_t i = 0; i < q->count; i++)
+        pd_rewinds_note_restore(n->pd, n->store, q->commands[i].namespace_id);
+    for (size_t i = 0; i < q->end->n_filled; i++)
+        if (storage_namespace_exists(n->store, q->end->filled[i]->id))
+            pd_rewinds_note_restore(n->pd, n->store, q->end->filled[i]->id);
+    q->is_noted = true;
+    q->wait.done = stores_have_learned;
+    pd_rewinds_wait(n->pd, &q->wait);
+}
+
 /* Called when the read barrier on the system region has ended. If this store leads the system region, answers
  * RestoreBegin, or renames the namespaces of RestoreEnd. */
 static void begin_or_rename(struct region_barrier *barrier)
@@ -273,7 +299,7 @@ static void begin_or_rename(struct region_barrier *barrier)
         return;
     }
     err_t rc = pd_check_version(q->node->pd, PD_VERSION_RESTORE, &e);
-    if (rc == ERR_OK && q->commands == NULL) { /* RestoreBegin */
+    if (rc == ERR_OK && q->end == NULL) { /* RestoreBegin */
         NODE_ANSWER(&q->call, RestoreBeginResponse, .stamp = region_hlc(q->node->regions),
                     .cluster_version = pd_version(q->node->pd));
         request_free(q);
@@ -281,6 +307,10 @@ static void begin_or_rename(struct region_barrier *barrier)
     }
     if (rc == ERR_OK)
         rc = check_and_filter_renames(q, &e);
+    if (rc == ERR_OK && !q->is_noted && q->count + q->end->n_filled > 0) {
+        note_restore(q);
+        return;
+    }
     if (rc != ERR_OK || q->count == 0) { /* an error, or all have their new names already */
         end_request(q, rc, e.msg);
         return;
@@ -321,10 +351,11 @@ static void handle_end(void *user, const struct node_call *call)
     struct err e = { 0 };
     const PbRestoreEndRequest *m =
         PB_DECODE_REQUEST(RestoreEndRequest, call->request->body, &q->arena, NULL);
-    if (m == NULL || m->n_namespaces > COMMAND_COUNT_MAX) {
+    if (m == NULL || m->n_namespaces + m->n_filled > COMMAND_COUNT_MAX) {
         end_request(q, ERR_INVALID_ARGUMENT, "the request is malformed");
         return;
     }
+    q->end = m;
     q->commands = must_have(arena_zalloc(&q->arena, m->n_namespaces, sizeof *q->commands));
     q->bodies = must_have(arena_zalloc(&q->arena, m->n_namespaces, sizeof *q->bodies));
     for (; q->count < m->n_namespaces; q->count++) {

@@ -13,6 +13,7 @@
 #include "node_int.h"
 #include "run_operators.h"
 #include "pd/version.h"
+#include "storage/damage.h"
 #include "region/change_log.h"
 #include "region/confirm.h"
 #include "quotas.h"
@@ -44,12 +45,14 @@ struct node_pd_client {
     struct node_operators operators;
     struct env_timer timer;
     struct net_peer_call call;
-    struct buf heartbeat;      /* the last one, encoded */
-    uint64_t starting_until;   /* for node_pd_client_is_starting(); 0: not started */
-    bool running;              /* between node_pd_client_start() and node_pd_client_stop() */
-    bool awaits_response;      /* the last heartbeat has no response yet */
-    bool send_again;           /* send another heartbeat at once, or after the awaited response */
-    bool has_reported_hang;    /* in the last heartbeat, which the PD leader then does not record */
+    struct buf heartbeat;    /* the last one, encoded */
+    uint64_t starting_until; /* for node_pd_client_is_starting(); 0: not started */
+    bool running;            /* between node_pd_client_start() and node_pd_client_stop() */
+    bool awaits_response;    /* the last heartbeat has no response yet */
+    bool send_again;         /* send another heartbeat at once, or after the awaited response */
+    bool has_reported_hang;  /* in the last heartbeat, which the PD leader then does not record */
+    uint64_t
+        judged_loss; /* the `loss` of pd/rewinds.h for which its old files were kept, if it had any */
     uint64_t target;           /* store that the last heartbeat went to; 0: no store was known */
     uint64_t pd_leader;        /* according to other stores; 0: not known */
     uint64_t not_leader;       /* the last store that was not the PD leader, or did not answer */
@@ -491,6 +494,8 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     a->send_again = a->send_again || answer.more;
     if (a->node->disk_hangs)
         return; /* the steps below need to write to the disk, or to send reports */
+    if (storage_release_old_files(a->node->store, a->judged_loss != a->metadata.rewinds.loss))
+        a->judged_loss = a->metadata.rewinds.loss;
     if (a->heard != NULL && !a->has_reported_hang) /* else this store may still count as down */
         a->heard(a->heard_user);
     require_version(a, answer.require_version);
@@ -865,11 +870,13 @@ err_t node_pd_client_open(struct node *n, struct node_pd_client **ret, struct er
         rc = pd_metadata_open(&a->metadata, n->env, e);
     if (rc == ERR_OK)
         load_stores(a);
+    a->judged_loss = a->metadata.rewinds.loss;
     return rc;
 }
 
 void node_pd_client_start(struct node_pd_client *a)
 {
+    storage_hold_old_files(a->node->store); /* until a response says what this store has missed */
     a->running = true;
     a->starting_until = env_now(a->node->env) + 5 * SECOND;
     env_timer_start(a->node->env, &a->timer, 0);

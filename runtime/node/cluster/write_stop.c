@@ -7,6 +7,7 @@
 #include "node_int.h"
 #include "pd/version.h"
 #include "region/gate.h"
+#include "rewound.h"
 #include "standby.h"
 #include "txn/step.h"
 
@@ -132,8 +133,17 @@ static bool may_found(void *node)
     return node_founding_awaited_store(node) == 0;
 }
 
+/* The other modes use versioned keys only inside, and give their clients stamps. */
+static uint32_t leap_of(void *node, uint32_t ns, uint64_t version)
+{
+    const struct node *n = node;
+    uint32_t leap = node_rewound(n, ns, version).leap;
+    enum mode_kind mode = leap != 0 ? node_pd_client_mode(n->pd_client, ns) : MODE_UNKNOWN;
+    return mode == MODE_STRONG || mode == MODE_HASH ? leap : 0;
+}
+
 void node_write_stop_install(struct node *n)
 {
-    region_store_set_gate(
-        n->regions, (struct region_gate){ is_closed, check_write, opens_reserve, may_found, n });
+    region_store_set_gate(n->regions, (struct region_gate){ is_closed, check_write, opens_reserve,
+                                                            may_found, leap_of, n });
 }

@@ -330,5 +330,7 @@ NODE_CLUSTER_COMMAND(backup_standby)
                        "this cluster was promoted, and cannot become a standby again");
     value_put_map(ret);
     *durable = true;
+    if (!state.is_paused && is_standby(n)) /* the other namespaces have had their RestoreEnd */
+        pd_rewinds_note_restore(n->pd, n->store, PD_PAUSED_STANDBY);
     return pd_paused_set(n->pd, n->store, PD_PAUSED_STANDBY, state, e);
 }

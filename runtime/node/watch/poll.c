@@ -10,6 +10,7 @@
 #include <inttypes.h>
 
 #include "base/hlc.h"
+#include "cluster/rewound.h"
 #include "storage/history.h"
 #include "txn/row.h"
 
@@ -62,6 +63,27 @@ static bool refuse_if_too_old(struct watch_poll *p)
             "%" PRIu64 "): watch from now, and read the keys again",
             p->retention_s, floor);
     p->mark = floor;
+    watch_refuse(p, &e, NULL);
+    return true;
+}
+
+/* Refuses the poll if its watcher may have seen changes that a restore or a recovery has undone. */
+static bool refuse_if_rewound(struct watch_poll *p, const struct region_changes *region)
+{
+    struct err e;
+    struct node_rewound rewound = node_rewound(p->owner->node, p->range.ns, region->version);
+    if (rewound.is_pending) {
+        err_set(
+            &e, ERR_SERVER_IS_BUSY,
+            "the region was recovered, and the PD leader has not confirmed that yet: try again");
+    } else if (p->mark != 0 && p->mark < rewound.stamp) {
+        err_set(&e, ERR_MARK_TOO_OLD,
+                "the mark is from before a restore or a recovery, which may have undone changes: "
+                "watch from now, and read the keys again");
+        p->mark = rewound.stamp;
+    } else {
+        return false;
+    }
     watch_refuse(p, &e, NULL);
     return true;
 }
@@ -247,6 +269,8 @@ static bool is_current(struct watch_poll *p, uint64_t applied, bool has_ticked)
     const struct node *n = p->owner->node;
     struct err e;
     uint64_t wanted = p->mark > p->request->reach ? p->mark : p->request->reach;
+    wanted =
+        u64_max(wanted, node_rewound_anywhere(n, p->range.ns)); /* marks pass between regions */
     uint64_t now_ms = hlc_physical(region_hlc(n->regions));
     if (applied >= wanted && (has_ticked || hlc_physical(applied) + period_ms(p) > now_ms))
         return true;
@@ -303,7 +327,8 @@ static bool find_region(struct watch_poll *p, struct region_changes *ret)
 static void serve(struct watch_poll *p, bool has_ticked)
 {
     struct region_changes region;
-    if (!find_region(p, &region) || !is_current(p, region.applied, has_ticked))
+    if (!find_region(p, &region) || refuse_if_rewound(p, &region) ||
+        !is_current(p, region.applied, has_ticked))
         return;
     p->region_goes_on = watch_passes(&(struct watch_range){ .end = region.end }, p->range.end);
     if (watch_passes(&p->range, region.end))

@@ -31,6 +31,7 @@
     X(PD_RECORD_REDIS, pd_redis_record)                                                            \
     X(PD_RECORD_REPLICAS, pd_replicas_record)                                                      \
     X(PD_RECORD_RULES, pd_enforce_record)                                                          \
+    X(PD_RECORD_REWINDS, pd_rewinds_record)                                                        \
     X(PD_RECORD_ADMISSIONS, pd_admissions_record)                                                  \
     X(PD_RECORD_REVISIONS, pd_revision_record)                                                     \
     X(PD_RECORD_QUOTAS, pd_quotas_record)                                                          \

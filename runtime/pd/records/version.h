@@ -74,6 +74,8 @@ enum {
     PD_VERSION_TENANTS =
         7, /* quotas; stores report batches over namespaces, and gateways their load */
     PD_VERSION_PLACED = 8, /* writes to a namespace wait until its hard rules hold */
+    PD_VERSION_REWINDS =
+        8, /* log entries in which versions leap; the record of restores and recoveries */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

@@ -3,8 +3,10 @@
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "base/u64.h"
 #include "region_int.h"
+#include "storage/damage.h"
 #include "storage/rows.h"
 
 #define ID(x) ((unsigned long long)(x))
@@ -356,18 +358,40 @@ static err_t delete_rows(struct region_store *rs, const struct region_sole *want
     return rc;
 }
 
+/* A replica that has missed a split leaves the rows of the right half behind, until a snapshot of that half replaces
+ * them. If that half is lost, the snapshot will be of an empty region. */
+static err_t keep_rows_without_replica(struct region_store *rs, struct err *e)
+{
+    struct storage_range *gaps = must_calloc(rs->ranges.count + 1, sizeof *gaps),
+                         rest = { .start = BYTES(""), .end_unbounded = true };
+    size_t count = 0;
+    bool has_rest = true;
+    for (size_t i = 0; i < rs->ranges.count; i++) {
+        const struct storage_range *keys = &rs->ranges.items[i]->keys;
+        if (bytes_compare(rest.start, keys->start) < 0)
+            gaps[count++] = (struct storage_range){ .start = rest.start, .end = keys->start };
+        rest.start = keys->end;
+        has_rest = !keys->end_unbounded;
+    }
+    if (has_rest)
+        gaps[count++] = rest;
+    err_t rc = storage_keep_rows(rs->store, gaps, count, e);
+    free(gaps);
+    return rc;
+}
+
 err_t region_make_sole(struct region_store *rs, struct region_sole *wanted, size_t count,
                        struct err *e)
 {
-    for (size_t i = 0; i < count; i++) {
-        err_t rc = load_uncommitted(region_find(rs, wanted[i].region), e);
-        if (rc != ERR_OK)
-            return rc;
-    }
+    err_t rc = keep_rows_without_replica(rs, e), add_rc = ERR_OK;
+    for (size_t i = 0; rc == ERR_OK && i < count; i++)
+        rc = load_uncommitted(region_find(rs, wanted[i].region), e);
+    if (rc != ERR_OK)
+        return rc;
     struct storage_apply *apply = storage_apply_new(rs->store);
     qsort(wanted, count, sizeof *wanted, by_start);
     check_all(rs, wanted, count);
-    err_t rc = delete_rows(rs, wanted, count, e), add_rc = ERR_OK;
+    rc = delete_rows(rs, wanted, count, e);
     for (size_t i = 0; rc == ERR_OK && add_rc == ERR_OK && i < count; i++) {
         if (wanted[i].refused || is_done(rs, &wanted[i]))
             continue;

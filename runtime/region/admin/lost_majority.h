@@ -68,7 +68,8 @@ raft_index region_uncommitted_change(struct region_store *rs, uint64_t region);
  * region_store_open() and before the event loop runs; then close the store, and open it again. Blocks until the change
  * is durable. After a crash either all of these regions are changed, or none. Skips the regions that an earlier call
  * has changed already. If a region no longer fits the plan, leaves it as it is, sets `refused` and logs the reason.
- * Sorts `wanted` by keys. After any error the store must be started again. */
+ * First saves the rows that belong to no replica (storage_keep_rows()). Sorts `wanted` by keys.
+ * After any error the store must be started again. */
 MUST_USE err_t region_make_sole(struct region_store *rs, struct region_sole *wanted, size_t count,
                                 struct err *e);
 /* Deletes this store's replica of a region that has ended, because newer regions have all its keys. Has no effect while

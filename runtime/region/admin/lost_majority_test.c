@@ -3,6 +3,7 @@
 
 #include "testing/fixture_change.inc"
 #include "merge.h"
+#include "storage/rows.h"
 
 /* both parts of a region's epoch after the first recovery */
 #define RECOVERED_EPOCH (UINT64_C(1) << 32)
@@ -109,6 +110,50 @@ static void recover(struct cluster *c, struct machine *m, uint64_t region)
     CHECK(!wanted.refused);
     stop_store(m);
     machine_open(m);
+}
+
+static err_t count_kept(void *count, const char *name, bool is_dir)
+{
+    *(unsigned *)count += is_dir && strncmp(name, "kept-", 5) == 0;
+    return ERR_OK;
+}
+
+TEST(recovery_saves_the_rows_that_belong_to_no_replica)
+{
+    for (unsigned has_rows = 0; has_rows < 2; has_rows++) {
+        struct cluster *c = cluster_new(1);
+        struct machine *m = machine(c, 3);
+        struct storage_export *export;
+        struct buf rows = { 0 };
+        struct err e = { 0 };
+        unsigned kept = 0;
+        bool has_ended;
+        put_many(leader(c), 10);
+        run_for(c, 3 * SECOND);
+        split_at(c, 1, "k5", 20);
+        run_for(c, 3 * SECOND);
+        hand_over(c, REGION_SYSTEM, machine(c, 1));
+        hand_over(c, 20, machine(c, 1));
+        struct storage_range right = { .start = bytes_from("\0\0\0\1k5", 6),
+                                       .end_unbounded = true };
+        CHECK_OK(storage_export_open(m->store, &right, &export, &e), e);
+        CHECK_OK(storage_export_next(export, 1 << 20, &rows, &has_ended, &e), e);
+        storage_export_close(export);
+        remove_peer(c, 20, info_of(m, 20).peer_id);
+        run_for(c, 30 * SECOND);
+        lose_store(c, 1);
+        lose_store(c, 2);
+        run_for(c, 10 * SECOND);
+        CHECK(region_find(m->regions, 20) == NULL);
+        if (has_rows)
+            CHECK_OK(storage_import(m->store, &right, buf_bytes(&rows), &e), e);
+        CHECK_OK(storage_make_durable(m->store, &e), e);
+        recover(c, m, REGION_SYSTEM);
+        CHECK_OK(env_dir_list(m->env, "/store/db", count_kept, &kept, &e), e);
+        CHECK_EQ(kept, has_rows);
+        buf_free(&rows);
+        cluster_free(c);
+    }
 }
 
 /* The same for regions 1 and 20 together. */

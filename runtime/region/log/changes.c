@@ -35,6 +35,7 @@ err_t region_changes_at(struct region_store *rs, const struct region_context *co
         return region_not_leader(r, hint, e);
     struct bytes end = buf_bytes(&r->meta.end);
     *ret = (struct region_changes){ .region = r->meta.id,
+                                    .version = r->meta.version,
                                     .since = r->apply.changes_since,
                                     .forgotten = r->apply.forgotten_hlc,
                                     .applied = r->applied_hlc,

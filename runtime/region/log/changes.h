@@ -19,7 +19,7 @@ struct region_observer {
 void region_observe(struct region_store *rs, struct region_observer *o);
 
 struct region_changes {
-    uint64_t region;
+    uint64_t region, version; /* `version`: of its epoch */
     uint64_t since, applied;
     uint64_t forgotten; /* see region_changes_forget(); splits and merges pass it on like `since` */
     /* stamp of the last merge. Earlier changes come from several logs, so they were not reported in stamp order */

@@ -14,6 +14,9 @@ struct region_gate {
     bool (*opens_reserve)(void *user);
     /* Called before a replica with an empty log campaigns. False: it waits. */
     bool (*may_found)(void *user);
+    /* Called for each write of a versioned key, with the version in its region's epoch. Returns the leap of its command
+     * (storage/command.h); 0: none. */
+    uint32_t (*leap)(void *user, uint32_t ns, uint64_t version);
     void *user;
 };
 void region_store_set_gate(struct region_store *rs, struct region_gate gate);

@@ -273,6 +273,14 @@ static void return_to_queue(struct region *r, struct region_proposal *p)
     proposal_free(r->rs, p);
 }
 
+static uint32_t leap_of(const struct region *r, const struct command *c)
+{
+    const struct region_gate *gate = &r->rs->gate;
+    return (c->kind == COMMAND_CAS || c->kind == COMMAND_CAS_DELETE) && gate->leap != NULL
+               ? gate->leap(gate->user, c->namespace_id, r->meta.version)
+               : 0;
+}
+
 /* Encodes the proposal's `count` commands into the entry, and gives each write the entry's stamp `hlc`. The entry has
  * exactly the size that take_writes() has computed, so `bytes` never has to grow. */
 static void encode_entry(const struct region *r, const struct region_proposal *p,
@@ -283,10 +291,15 @@ static void encode_entry(const struct region *r, const struct region_proposal *p
     list_for_each(node, &p->writes) {
         struct region_write *w = container_of(node, struct region_write, node);
         w->hlc = hlc;
-        for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++)
+        for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++) {
+            size_t at = bytes.len;
+            uint32_t leap = leap_of(r, &w->commands[i]);
             rc = i > 0 && r->rs->marks_requests
                      ? storage_entry_continue(&bytes, w->commands[i].kind, w->bodies[i])
                      : storage_entry_add(&bytes, w->commands[i].kind, w->bodies[i]);
+            if (rc == ERR_OK && leap != 0)
+                storage_entry_leap(&bytes, at, leap);
+        }
     }
     storage_entry_end(&bytes, (uint16_t)count);
     assert(rc == ERR_OK && bytes.data == entry->data && bytes.len == entry->len);

@@ -501,7 +501,8 @@ static err_t apply_versioned(struct apply *apply, const struct command *command,
         *result = (struct storage_result){ .rc = ERR_OVERFLOW, .version = current.version };
         return ERR_OK;
     }
-    result->version = current.version + 1;
+    uint64_t lowest = command->leaps ? apply->leap * UINT64_C(1000000) : 0;
+    result->version = current.version < lowest ? lowest : current.version + 1;
     return apply_write_version(apply, command, !erase, result->version, e);
 }
 

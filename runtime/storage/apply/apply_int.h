@@ -90,6 +90,7 @@ struct apply {
     struct buf key, value, read;  /* reused: an encoded key, an encoded value, and what was read */
     struct buf *changes;          /* changes_begin_batch(); NULL: none are noted */
     uint64_t stamp;               /* of the entry that is being applied */
+    uint32_t leap;                /* the same */
 };
 
 static inline void apply_note_change(struct apply *apply, enum backup_row_kind kind, uint32_t ns,

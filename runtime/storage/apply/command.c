@@ -490,12 +490,12 @@ void command_put_header(uint8_t *out, enum command_kind kind, uint32_t len)
  * to 1. */
 static bool take_hlc_and_version(struct bytes *in, uint8_t format, uint64_t *hlc, uint64_t *version)
 {
-    uint32_t zero;
+    uint32_t leap;
     if (format == 1) {
         *version = 1;
         return take_u64(in, hlc);
     }
-    return take_u32(in, &zero) && zero == 0 && take_u64(in, hlc) && take_u64(in, version);
+    return take_u32(in, &leap) && take_u64(in, hlc) && take_u64(in, version);
 }
 
 err_t command_take_entry(struct bytes *in, uint16_t *count, uint64_t *hlc, uint64_t *version,
@@ -514,16 +514,21 @@ err_t command_take_entry(struct bytes *in, uint16_t *count, uint64_t *hlc, uint6
     return ERR_OK;
 }
 
+uint32_t command_entry_leap(struct bytes entry)
+{
+    return entry.data[0] == 1 ? 0 : load_u32(entry.data + 4);
+}
+
 err_t command_take(struct bytes *in, struct command *ret, struct err *e)
 {
-    uint8_t kind, continues;
+    uint8_t kind, flags;
     uint16_t pad;
     uint32_t len;
     struct bytes body;
-    if (!take_u8(in, &kind) || !take_u8(in, &continues) || !take_u16(in, &pad) ||
-        !take_u32(in, &len) || !take_bytes(in, len, &body))
+    if (!take_u8(in, &kind) || !take_u8(in, &flags) || !take_u16(in, &pad) || !take_u32(in, &len) ||
+        !take_bytes(in, len, &body))
         return err_set(e, ERR_CORRUPTION, "a log entry ends within a command");
-    if (continues > 1 || pad != 0)
+    if (flags > (COMMAND_CONTINUES | COMMAND_LEAPS) || pad != 0)
         return err_set(e, ERR_UPGRADE_REQUIRED,
                        "a command in the log has flags of a later version");
     if (command_is_admin((enum command_kind)kind)) {
@@ -534,7 +539,9 @@ err_t command_take(struct bytes *in, struct command *ret, struct err *e)
         return ERR_OK;
     }
     err_t rc = command_decode((enum command_kind)kind, body, ret, e);
-    if (rc == ERR_OK)
-        ret->continues = continues;
+    if (rc == ERR_OK) {
+        ret->continues = (flags & COMMAND_CONTINUES) != 0;
+        ret->leaps = (flags & COMMAND_LEAPS) != 0;
+    }
     return rc;
 }

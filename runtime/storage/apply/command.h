@@ -1,10 +1,11 @@
 /* Commands: the writes and administrative changes in a log entry. They are decoded in place, without copies.
  *
- *   entry    | 2 u8 | 0 u8 | count u16 | 0 u32 | hlc u64 | version u64 | command ... command |       little-endian
- *   command  | kind u8 | continues u8 | 0 u16 | len u32 | body: len bytes |
+ *   entry    | 2 u8 | 0 u8 | count u16 | leap u32 | hlc u64 | version u64 | command ... command |    little-endian
+ *   command  | kind u8 | flags u8 | 0 u16 | len u32 | body: len bytes |
  *
  * `hlc` is the stamp of the entry. `version` is the epoch version that the region had when the entry was proposed.
- * `continues` is 1 if the command is of the same request as the one before it (cluster version 3).
+ * The flag 1 says that the command *continues* the request of the one before it (cluster version 3). The flag 2 says
+ * that it *leaps*: the version that it gives its key is at least `leap` millions (cluster version 8).
  * The first byte is the number of the format. Format 1 has no `version`; such entries are read as version 1:
  *
  *   entry    | 1 u8 | 0 u8 | count u16 | hlc u64 | command ... command |
@@ -94,7 +95,7 @@ struct command {
     bool deleted;         /* ROW: the version is that of a tombstone; DROP: the name becomes free */
     bool want_current;    /* CAS: a conflict returns the current value */
     bool restoring;       /* NAMESPACE: a restore fills the namespace */
-    bool continues;       /* in a log entry: of the same request as the command before it */
+    bool continues, leaps; /* in a log entry: its flags */
     /* from the request's Context; 0: not given */
     uint64_t region_id, conf_ver, epoch_version, peer_id;
     uint64_t client_hlc; /* a stamp that the client has seen; 0: none */

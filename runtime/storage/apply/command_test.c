@@ -488,9 +488,8 @@ TEST(entry_golden_bytes_and_every_truncation)
     entry[0] = 3; /* a later format */
     CHECK_EQ(command_take_entry(&in, &count, &hlc, &version, NULL), ERR_UPGRADE_REQUIRED);
     entry[0] = 2;
-    entry[5] = 1; /* bytes 4 to 7 of the header must be 0 */
-    CHECK_EQ(command_take_entry(&in, &count, &hlc, &version, NULL), ERR_CORRUPTION);
-    entry[5] = 0;
+    entry[5] = 1;
+    CHECK_EQ(command_entry_leap(in), 256);
     entry[COMMAND_ENTRY_HEADER] = 99; /* an unknown command, which stops the replica */
     CHECK_EQ(command_take_entry(&in, &count, &hlc, &version, NULL), ERR_OK);
     CHECK_EQ(count, 1);

@@ -72,6 +72,13 @@ bool storage_skip_hole(struct storage *store, const struct storage_scan *scan, s
 bool storage_keep_old_files(struct storage *store);
 /* True if the store has had such files since its start. */
 bool storage_has_kept_files(const struct storage *store);
+/* Between these two calls no old file is deleted. `has_missed_loss`: some store has given up keys that they may have,
+ * so the second one keeps them as above. False: that has failed, and they are still held. */
+void storage_hold_old_files(struct storage *store);
+bool storage_release_old_files(struct storage *store, bool has_missed_loss);
+/* Leaves a copy of the raw and versioned rows in these ranges, which must be ascending, to the operator. Blocks. */
+MUST_USE err_t storage_keep_rows(struct storage *store, const struct storage_range *ranges,
+                                 size_t count, struct err *e);
 
 /* For simulations, which damage it. */
 struct engine *storage_engine(struct storage *store);

@@ -3,7 +3,7 @@
  *   DAMAGED        the engine's error. The next start salvages the engine, and removes the file
  *   SALVAGED       a line for each salvage of the last day: its time in seconds since 1970, and the engine's error
  *   db/damaged-ID  the files of an old engine, except for the abandoned ones (abandoned.h)
- *   db/kept-ID     the same after an accepted loss. No release deletes these */
+ *   db/kept-ID     the same after an accepted loss, or the rows of keep_rows.c. No release deletes these */
 #include "storage/damage.h"
 
 #include <assert.h>
@@ -17,7 +17,6 @@
 #include "env/marks.h"
 #include "store/store_int.h"
 
-#define FOR_GOOD_PREFIX "kept-"
 enum { DAY_S = 24 * 60 * 60, SALVAGED_BYTES_MAX = 1 << 20 };
 
 /* ---- Meeting damage ---- */
@@ -158,7 +157,7 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
 
 static err_t note_kept_files(void *store, const char *name, bool is_dir)
 {
-    if (is_dir && bytes_starts_with(BYTES(name), BYTES(FOR_GOOD_PREFIX)))
+    if (is_dir && bytes_starts_with(BYTES(name), BYTES(STORE_FOR_GOOD_PREFIX)))
         ((struct storage *)store)->damage.has_kept_files = true;
     return ERR_OK;
 }
@@ -198,8 +197,8 @@ static err_t find_old_files(void *user, const char *name, bool is_dir)
 void store_remove_old_files(struct storage *store)
 {
     char *name = NULL;
-    if (!store->damage.may_have_old_files || store->doubt.is_on || store->damage.is_met ||
-        storage_has_holes(store) ||
+    if (!store->damage.may_have_old_files || store->damage.holds_old_files || store->doubt.is_on ||
+        store->damage.is_met || storage_has_holes(store) ||
         env_dir_list(store->env, store->db_path, find_old_files, &name, NULL) != ERR_OK)
         return;
     store->damage.may_have_old_files = name != NULL;
@@ -219,7 +218,7 @@ static err_t keep_for_good(void *user, const char *name, bool is_dir)
     if (!is_dir || !bytes_starts_with(BYTES(name), BYTES(STORE_KEPT_PREFIX)))
         return ERR_OK;
     char *from = store_path_join(store->db_path, name),
-         *to = must_format("%s/" FOR_GOOD_PREFIX "%s", store->db_path,
+         *to = must_format("%s/" STORE_FOR_GOOD_PREFIX "%s", store->db_path,
                            name + strlen(STORE_KEPT_PREFIX));
     err_t rc = env_rename(store->env, from, to, NULL);
     if (rc == ERR_OK)
@@ -245,6 +244,22 @@ bool storage_keep_old_files(struct storage *store)
     store->damage.may_have_old_files = false;
     store->damage.has_kept_files = true;
     return true;
+}
+
+void storage_hold_old_files(struct storage *store)
+{
+    store->damage.holds_old_files = true;
+}
+
+bool storage_release_old_files(struct storage *store, bool has_missed_loss)
+{
+    char *name = NULL;
+    bool is_settled = !has_missed_loss || (env_dir_list(store->env, store->db_path, find_old_files,
+                                                        &name, NULL) == ERR_OK &&
+                                           (name == NULL || storage_keep_old_files(store)));
+    free(name);
+    store->damage.holds_old_files = !is_settled;
+    return is_settled;
 }
 
 bool storage_has_kept_files(const struct storage *store)

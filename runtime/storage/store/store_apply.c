@@ -388,6 +388,7 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
 {
     err_t rc = ERR_OK;
     store->apply->stamp = item->hlc;
+    store->apply->leap = item->count > 0 ? command_entry_leap(item->data) : 0;
     apply->newest = item->hlc > apply->newest ? item->hlc : apply->newest;
     for (uint32_t done = 0, count; done < item->count && rc == ERR_OK; done += count) {
         struct command_with_result *request = &apply->commands[item->first + done];
@@ -648,8 +649,16 @@ err_t storage_entry_continue(struct buf *ret, enum command_kind kind, struct byt
     size_t header = ret->len;
     err_t rc = storage_entry_add(ret, kind, body);
     if (rc == ERR_OK)
-        ret->data[header + 1] = 1; /* the field `continues` (command.h) */
+        ret->data[header + 1] = COMMAND_CONTINUES; /* the field `flags` (command.h) */
     return rc;
+}
+
+void storage_entry_leap(struct buf *ret, size_t at, uint32_t leap)
+{
+    assert(at >= COMMAND_ENTRY_HEADER && at + COMMAND_HEADER <= ret->len);
+    ret->data[at + 1] |= COMMAND_LEAPS;
+    if (leap > command_entry_leap(buf_bytes(ret)))
+        store_u32(ret->data + 4, leap);
 }
 
 void storage_entry_end(struct buf *ret, uint16_t count)

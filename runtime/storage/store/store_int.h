@@ -109,7 +109,7 @@ struct storage {
          * entries */
         struct err cause;
         struct buf salvaged; /* the file SALVAGED, and a 0 */
-        _Atomic bool may_have_old_files, has_kept_files;
+        _Atomic bool may_have_old_files, has_kept_files, holds_old_files;
     } damage; /* store_damage.c */
     struct {
         _Atomic bool is_on;
@@ -158,7 +158,8 @@ MUST_USE err_t store_remove_tree(struct env *env, const char *path, struct err *
 
 /* store_damage.c */
 
-#define STORE_KEPT_PREFIX "damaged-" /* of the directories in db/ that have old engines */
+#define STORE_KEPT_PREFIX     "damaged-" /* of the directories in db/ that have old engines */
+#define STORE_FOR_GOOD_PREFIX "kept-"    /* of those that only an operator deletes */
 void store_noticed_damage(struct guard *guard, const struct err *e);
 /* Reads a file of the store as text. A missing one is empty. */
 MUST_USE err_t store_read_text(struct storage *store, const char *name, struct buf *ret,

@@ -151,4 +151,45 @@ TEST(two_stores_heal_from_the_third_unless_their_logs_cannot_bring_it_up_to_date
     }
 }
 
+/* ---- Old files ---- */
+
+static struct env *env_of(struct sim_cluster *c, unsigned node)
+{
+    return sim_world_env(sim_cluster_world(c, node));
+}
+
+/* Makes or removes a directory, restarts the node, and waits. */
+static void restart_with(struct sim_cluster *c, unsigned node, const char *dir, bool exists)
+{
+    CHECK_EQ((exists ? env_mkdir : env_remove)(env_of(c, node), dir, NULL), ERR_OK);
+    CHECK_EQ(env_dir_sync(env_of(c, node), "/store/db", NULL), ERR_OK);
+    sim_cluster_crash(c, node, SIM_CRASH_KILL, SECOND);
+    sim_cluster_run(c, 20 * SECOND);
+}
+
+static bool has_dir(struct sim_cluster *c, unsigned node, const char *dir)
+{
+    bool is_dir;
+    uint64_t size;
+    return env_stat(env_of(c, node), dir, &is_dir, &size, NULL) == ERR_OK;
+}
+
+TEST(a_store_that_was_down_during_an_accepted_loss_keeps_its_old_files)
+{
+    for (unsigned has_loss = 0; has_loss < 2; has_loss++) {
+        struct sim_cluster *c = filled(3);
+        sim_cluster_keep_down(c, 2);
+        restart_with(c, 2, "/store/db/damaged-1", /* exists */ true);
+        if (has_loss) { /* and its operator has cleaned up */
+            restart_with(c, 0, "/store/db/kept-0", /* exists */ true);
+            restart_with(c, 0, "/store/db/kept-0", /* exists */ false);
+        }
+        sim_cluster_allow_restart(c, 2);
+        sim_cluster_run(c, 60 * SECOND);
+        CHECK(!has_dir(c, 2, "/store/db/damaged-1"));
+        CHECK_EQ(has_dir(c, 2, "/store/db/kept-1"), has_loss);
+        sim_cluster_free(c);
+    }
+}
+
 TEST_MAIN()

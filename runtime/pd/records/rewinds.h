@@ -1,0 +1,45 @@
+/* When data went back in time. Clients may still hold versions and watch marks of the writes that were lost then.
+ *
+ *   the end of a restore or a promotion --> an entry for each of its namespaces --+
+ *   a report of a recovered region -------> the entry PD_REWIND_RECOVERY ---------+--> row !pd|rewinds --> every node
+ *
+ * Nodes refuse earlier marks, and let new versions leap ahead (node/cluster/rewound.h). A leap is a time in seconds,
+ * and versions continue from a million times that. No key gets a million versions a second, so that is above all
+ * earlier versions, also those of another cluster, or of an earlier restore of the same backup. It is below 2^53. */
+#pragma once
+
+#include "base/buf.h"
+
+enum { PD_REWIND_RECOVERY = 0 }; /* in place of the id of a namespace */
+
+struct pd_rewind {
+    uint32_t id, leap;
+    uint64_t stamp;
+};
+
+struct pd_rewinds {
+    uint64_t version;    /* a stamp, which grows with each change; 0: there was none */
+    uint32_t recoveries; /* the number of the last one, as in region_recoveries() */
+    /* A stamp, which grows with each recovery, and when a store reports files from an accepted loss. A store that sees
+     * it grow keeps its own old files for good. */
+    uint64_t loss;
+    struct pd_rewind *items; /* by ascending id */
+    size_t count;
+    bool unsaved;
+};
+
+/* Returns the last rewind of a namespace; {0}: it had none. */
+struct pd_rewind pd_rewinds_find(const struct pd_rewinds *all, uint32_t id);
+/* Returns a leap for a rewind at this stamp. */
+uint32_t pd_rewinds_leap_at(uint64_t stamp);
+
+struct pd;
+struct pd_wait;
+struct storage;
+/* These are for the PD leader. */
+
+/* Notes that a namespace is restored now, and forgets those that `store` knows to be dropped. The change is durable
+ * after pd_wait(). Does nothing before PD_VERSION_REWINDS. */
+void pd_rewinds_note_restore(struct pd *pd, struct storage *store, uint32_t id);
+/* Like pd_wait(), but also waits until the running stores have the record, for a few seconds at most. */
+void pd_rewinds_wait(struct pd *pd, struct pd_wait *w);
