@@ -139,8 +139,6 @@ int cli_connect(struct cli *cli);
 int cli_namespace(struct cli *cli);
 /* After cli_namespace(): finds out whether the namespace has a mode, such as "txn". Returns a code of libflotilla. */
 int cli_has_mode(struct cli *cli, const char *mode, bool *ret, struct flotilla_error *error);
-/* Returns true if a call that has returned `rc` may succeed when the cluster is available again. */
-bool cli_is_outage(int rc);
 /* Prints the error of a failed call, and returns the exit code for it. */
 int cli_error(struct cli *cli, const struct flotilla_error *error);
 /* Returns the endpoint of the node's console, a Unix socket. Asks the node for it, unless --socket or --endpoint

@@ -96,7 +96,8 @@ static int use_password(struct cli *cli, char password[PASSWORD_MAX + 1],
     return password_to_log_in(cli, password);
 }
 
-bool cli_is_outage(int rc)
+/* Returns true if a call that has returned `rc` may succeed when the cluster is available again. */
+static bool is_outage(int rc)
 {
     return rc == FLOTILLA_DEADLINE_EXCEEDED ||
            (rc != FLOTILLA_OK && flotilla_error_class(rc) != FLOTILLA_CLASS_FINAL);
@@ -111,7 +112,7 @@ struct outage {
 static bool tries_again(struct cli *cli, struct outage *o, const struct flotilla_error *error)
 {
     enum { PAUSE_MS = 200 };
-    if (!cli_is_outage(error->code) || cli->wait_ms == 0)
+    if (!is_outage(error->code) || cli->wait_ms == 0)
         return false;
     if (o->interrupted == NULL) {
         char limit[32] = "without a time limit";

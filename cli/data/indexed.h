@@ -1,7 +1,9 @@
-/* The keys of a namespace that belong to tables with indexes (docs/reference/tables.md, "Storage"). A plain write of such
- * a key would leave the table's rows and indexes in disagreement.
+/* The keys of a namespace that belong to tables with indexes (docs/reference/tables.md, "Storage"). A plain write of
+ * such a key would leave the table's rows and indexes in disagreement.
  *
- *      ('users', ...)  a row      ('users.by_city', ...)  an index entry      ('.tables', 'users')  the table's state */
+ *      ('users', ...)            a row
+ *      ('users.by_city', ...)    an index entry
+ *      ('.tables', 'users')      the table's state */
 #pragma once
 
 #include "base/buf.h"

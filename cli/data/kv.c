@@ -485,8 +485,8 @@ static int run_expire(struct cli *cli, int argc, char **argv)
 
 /* ---- scan ---- */
 
-/* Without --limit, a table on a terminal shows SCAN_LIMIT rows. Tables cut values after SCAN_CUT bytes, except with --hex and
- * --base64. */
+/* Without --limit, a table on a terminal shows SCAN_LIMIT rows. Tables cut values after SCAN_CUT bytes, except
+ * with --hex and --base64. */
 enum { SCAN_LIMIT = 100, SCAN_CUT = 80 };
 
 /* Reads --limit. False: an error was printed, and `*code` is the exit code. */

@@ -127,7 +127,7 @@ static bool forgive(struct dump *d, int code)
     return is_it;
 }
 
-/* The refusals of the node tell the namespace's mode. So a dump works while region 1, which knows it, is unavailable. */
+/* The refusals of the node tell the namespace's mode. So a dump does not depend on region 1, which has the list. */
 static void dump_key_spaces(struct dump *d)
 {
     struct cli *cli = d->cli;

@@ -429,10 +429,9 @@ local QUERY = {
   ids = true, subject = true, predicate = true, oldest_first = true, limit = true, from = true, after = true, partial = true,
 }
 
---- Finds assertions by `ids` (a list), or by `subject`, `predicate` or both. Returns a page: a list
---- of { record, stamp, shard } with the fields `more`, `next` (pass it as `after` to get the next
---- page), `shards`, their number, and `missing`. Shards that do not answer are an error; with `partial = true`
---- they are listed in `missing` instead.
+--- Finds assertions by `ids` (a list), or by `subject`, `predicate` or both. Returns a page: a list of { record, stamp, shard }
+--- with the fields `more`, `next` (pass it as `after` to get the next page), `shards`, their number, and `missing`, a list of
+--- shards that did not answer. These are an error unless `partial` is true.
 function handle_index:find_assertions(query)
   local e, q, page = self.shared.error, ffi.new 'flotilla_assertion_filter_t', ffi.new 'flotilla_assertion_page_t'
   query = options_of('find_assertions', query, QUERY, --[[ error level ]] 3)
@@ -689,13 +688,8 @@ local function write_result(rc, key, value)
   return nil, new_error(rc, rc == TOO_LARGE and 'the batch is full: commit it first' or 'the write was not added')
 end
 
----@param expiry any
-local function refuse_expiry(expiry)
-  if expiry then error('a batch cannot give a key an expiry: use tx:put in db:transaction', 3) end
-end
-
 function batch_index:put(key, value, expiry)
-  refuse_expiry(expiry)
+  if expiry then error('a batch cannot give a key an expiry: use tx:put in db:transaction', 2) end
   local rc = lib.flotilla_batch_put(self.wire, self.db.ns, bytes('key', key), bytes('value', value))
   return write_result(rc, key, value)
 end
@@ -705,7 +699,7 @@ function batch_index:delete(key)
 end
 
 function batch_index:cas_put(key, expected, value, expiry)
-  refuse_expiry(expiry)
+  if expiry then error('a batch cannot give a key an expiry: use tx:put in db:transaction', 2) end
   local rc = lib.flotilla_batch_cas_put(
     self.wire, self.db.ns, bytes('key', key), u64('expected', expected), bytes('value', value))
   return write_result(rc, key, value)
