@@ -515,7 +515,7 @@ static uint32_t move_primary_first(struct txn_op *ops, uint32_t count, struct by
     return moved;
 }
 
-/* Returns the first part of a key, ('TABLE.INDEX'), if it is an entry of an index (lua/app/tables.lua); else nothing. */
+/* Returns the first part of a key, ('TABLE.INDEX'), if it is an index entry (lua/app/tables.lua); else nothing. */
 static struct bytes index_of(struct bytes key)
 {
     const uint8_t *end = key.len > 2 && key.data[0] == 0xb0 ? memchr(key.data, 0, key.len) : NULL;

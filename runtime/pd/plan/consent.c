@@ -31,7 +31,7 @@ static err_t name_loosened(const struct pd_rule *rule, uint64_t store, struct er
 
 /* ---- Keys of the namespaces that exist ---- */
 
-/* The segment has no voter on the store, and no learner. `if_absent`: the result for a store that is not in the table. */
+/* The segment has no voter on the store, and no learner. `if_absent`: the result for a store that the table lacks. */
 static bool is_closed(const struct pd_rules *t, const struct pd_segment *s, uint64_t store,
                       bool if_absent)
 {
@@ -173,7 +173,7 @@ static bool has_items_of(const struct pd_view *view, const struct value *a, cons
     return true;
 }
 
-/* For scopes without patterns: returns true if `old` names a missing namespace that `next`, which may be NULL, does not. */
+/* For scopes without patterns: returns true if `old` names a missing namespace, and `next` (or NULL) does not. */
 static bool drops_missing_name(const struct pd_view *view, const struct pd_rule *old,
                                const struct pd_rule *next)
 {
@@ -260,7 +260,7 @@ static err_t compare_with_table_in_force(struct pd *pd, const struct pd_rules *t
 err_t pd_consent_check_draft(struct pd *pd, const struct value *draft, const struct pd_rules *table,
                              struct err *e)
 {
-    /* If the nodes' folders have brought this very table, the change is not its cause, and the table goes on waiting. */
+    /* If the nodes' folders have brought this very table, the change is not its cause. The table still waits. */
     if (pd->rules.loosens[0] != '\0' && pd->rules.offered_digest == pd_rules_digest(table) &&
         value_get(draft, "files") == NULL)
         return ERR_OK;

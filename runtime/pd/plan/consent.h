@@ -1,13 +1,13 @@
-/* Consent to looser hard rules. A table (rules.h) *loosens* the one in force if it lets a store have keys that the store
+/* Consent to looser hard rules. A table (rules.h) *loosens* the one in force if it lets a store have keys that it
  * must not have now. Tables of the same files and parameters never need consent: they follow the stores' labels.
  *
  *   push, set, rollback --trial plan--> its table loosens --no consent--> refused
  *                                              '--consent--> the revision has `consent` --.
- *   policy.adopt with consent ------------------------------------------------------------+--> the table comes into force
+ *   policy.adopt with consent ------------------------------------------------------------+--> the table is in force
  *   any other cause, such as a file that is missing in lua_dir --> the table in force stays, and an alert says why
  *
- * The consent of a revision is { from, to }: the digests of the two tables. It counts once, and only for this pair, so it
- * does not cover a later change of the nodes' folders or configs. */
+ * The consent of a revision is { from, to }: the digests of the two tables. It counts once, and only for this pair,
+ * so it does not cover a later change of the nodes' folders or configs. */
 #pragma once
 
 #include "pd/rules.h"

@@ -5,8 +5,8 @@
  *   {email}            ('people.by_email', ...)             and all of this one
  *
  * A row of the table (rules.h) lists in `tenant_tables` the prefixes of the tables whose tenants it names. `indexes` is
- * the result of lua/app/procedures/declared_indexes.lua for an app. The PD leader runs no app, so its node tells it those
- * of the apps in force, and it keeps them for one session. */
+ * the result of lua/app/procedures/declared_indexes.lua for an app. The PD leader runs no app, so its node tells it
+ * those of the apps in force, and it keeps them for one session. */
 #pragma once
 
 #include "pd/rules.h"

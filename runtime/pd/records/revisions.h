@@ -58,9 +58,9 @@ MUST_USE err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *actio
                                   const struct value *arguments, struct value **ret, struct err *e);
 /* Sets the policy that knows pd_view.trial. Without one, no change is tried, and no automatic rollback happens. */
 void pd_revisions_try_with(struct pd *pd, const struct pd_policy *policy);
-/* Makes a plan with a draft, and carries nothing out. `done` gets its `rules`, as in struct pd_plan. For a parameter, it
- * gets ERR_SCRIPT if something fails in that plan which does not fail with the revision in force: a push has a preview
- * for that, and a rollback must always be possible. `draft` must live until then. */
+/* Makes a plan with a draft, and carries nothing out. `done` gets its `rules`, as in struct pd_plan. For a parameter,
+ * it gets ERR_SCRIPT if something fails in that plan which does not fail with the revision in force: a push has a
+ * preview for that, and a rollback must always be possible. `draft` must live until then. */
 void pd_revisions_try(struct pd *pd, const struct value *draft,
                       void (*done)(void *user, err_t rc, const char *why, const struct buf *rules),
                       void *user);

@@ -6,8 +6,8 @@
  *   a push (pd_revision_is_new())       refused                        refused
  *   lua_dir, set, rollback, restore     loads; `scripts_flaw`          in force; `flaw` of the rule
  *
- * A further refusal of policies is a function in lua/lib/flaws.lua, or a `flaw` in a row of the table of hard rules. Its
- * text names file and line, and says what to write instead. */
+ * A further refusal of policies is a function in lua/lib/flaws.lua, or a `flaw` in a row of the table of hard rules.
+ * Its text names file and line, and says what to write instead. */
 #pragma once
 
 #include "script/stop.h"
