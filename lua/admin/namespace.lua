@@ -79,7 +79,7 @@ local function wait_for_admission(cli, id)
   local fewest, polls = math.huge, 0
   while true do
     local all, own = cli.ask 'namespace.waiting' or {}, nil -- an earlier PD leader makes none wait
-    for _, ns in ipairs(all) do own = ns.id == id and ns or own end
+    for _, ns in ipairs(all) do own = ns.id == tonumber(id) and ns or own end
     if #all < fewest then fewest, polls = #all, 0 end
     if not own or own.is_stuck or polls == POLLS_MAX then return own and own.reason end
     cli.sleep(POLL_MS, 'waiting: ' .. own.reason)

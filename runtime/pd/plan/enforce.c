@@ -381,7 +381,7 @@ size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max)
         n += split_at_boundary(pd, r, &ret[n]);
         i = pd_rules_end(t, i, &r->view) - 1; /* passes over its other boundaries */
     }
-    return n;
+    return n + pd_admissions_proposals(pd, ret + n, max - n);
 }
 
 err_t pd_release(struct pd *pd, uint64_t region_id, struct err *e)

@@ -1,5 +1,7 @@
 /* Finds the stores that would get new rows although a hard rule forbids them any replica. Too few replicas, or too few
  * zones, break a rule too, but put no row into a wrong place. */
+#include "plan/forbidden.h"
+
 #include "pd_int.h"
 
 #define ID(x)      ((unsigned long long)(x))
@@ -28,18 +30,28 @@ static uint64_t find_store(const struct pd_rules *t, const struct pd_rule *rule,
     return r->to != 0 && !pd_rules_allow_rows(t, rule, r->to) ? r->to : 0;
 }
 
-/* Returns true if the region has as many voters on allowed stores as it can get. */
+/* Counts the voters on stores that all rules allow, even if they share a zone against a rule. */
+static unsigned count_allowed(const struct pd_rules *t, const struct pd_region_view *r)
+{
+    struct pd_region_view alone = *r;
+    unsigned allowed = 0;
+    alone.peer_count = 0;
+    for (size_t i = 0; i < r->peer_count; i++)
+        allowed += !r->peers[i].learner &&
+                   pd_rules_allow(t, &alone, PD_AS_VOTER, r->peers[i].store, 0, NULL) == ERR_OK;
+    return allowed;
+}
+
+/* Returns true if a voter is on a forbidden store, and the region has all the others that it can get. */
 static bool has_no_place(const struct pd_rules *t, const struct pd_region_view *r)
 {
-    unsigned voters = 0, allowed = 0;
+    unsigned voters = 0;
     if (!r->is_short || r->straddles || r->from != 0 || r->to != 0)
         return false;
-    for (size_t i = 0; i < r->peer_count; i++) {
-        const struct pd_peer_view *p = &r->peers[i];
-        voters += !p->learner;
-        allowed += !p->learner && pd_rules_allow(t, r, PD_AS_VOTER, p->store, 0, NULL) == ERR_OK;
-    }
-    return allowed < voters && voters <= r->replicas && allowed >= r->places;
+    for (size_t i = 0; i < r->peer_count; i++)
+        voters += !r->peers[i].learner;
+    unsigned allowed = count_allowed(t, r);
+    return allowed < voters && allowed >= r->places && allowed < r->replicas;
 }
 
 err_t pd_forbidden_check(const struct pd_rules *t, const struct pd_rule *rule,
@@ -69,43 +81,65 @@ static uint64_t added_store(const struct pd *pd, uint64_t region)
     return running != NULL && running->kind == PD_ADD ? running->to : 0;
 }
 
-/* Checks a region against the rules of the segments [first, end). */
-static void check_region(struct pd *pd, const struct pd_region *region, size_t first, size_t end,
-                         bool with_obstacles, struct err *worst)
+/* An empty region of a new namespace does without the voters for which there is no allowed store, if a majority of
+ * those that it should have is left. Its writes then have as many copies as they would need anyway. */
+static bool may_shrink(const struct pd_rules *t, const struct pd_rule *rule,
+                       const struct pd_region_view *r)
 {
-    const struct pd_rules *t = pd->rules.table;
-    for (const struct pd_rule *rule = t->items; rule < t->items + t->count; rule++) {
-        struct err e = { 0 };
-        if (!places_rows(rule) || !pd_rules_cover(t, rule, first, end))
-            continue;
-        if (region == NULL ||
-            region->view.leader_store == 0) { /* its row may lack the latest replica */
-            err_set(&e, ERR_SERVER_IS_BUSY, "a region has not reported a leader yet");
-        } else {
-            struct pd_region_view r = pd_view_region(pd, region);
-            r.to = added_store(pd, r.id) != 0 ? added_store(pd, r.id) : r.to;
-            if (pd_forbidden_check(t, rule, &r, &e) == ERR_FAILED_PRECONDITION && !with_obstacles)
-                continue;
-        }
-        if (e.code != ERR_OK &&
-            (worst->code == ERR_OK || (worst->code == ERR_SERVER_IS_BUSY && e.code != worst->code)))
-            *worst = e;
-    }
+    return !r->forced && value_get(rule->fields, "keeps_answers") == NULL &&
+           (!r->measured || r->approx_keys == 0) && 2 * count_allowed(t, r) > r->replicas;
 }
 
-void pd_forbidden_in_range(struct pd *pd, struct bytes from, struct bytes to, bool with_obstacles,
-                           struct err *worst)
+static void propose_removal(const struct pd_region_view *r, uint64_t store, struct pd_search *s)
+{
+    if (!r->measured || r->busy || s->count == s->max ||
+        (s->count > 0 && s->removals[s->count - 1].region_id == r->id))
+        return;
+    s->removals[s->count++] = (struct pd_proposal){
+        .kind = PD_MOVE,
+        .region_id = r->id,
+        .conf_ver = r->conf_ver,
+        .version = r->version,
+        .from_store = store,
+        .forced = true,
+        .reason = "a new namespace leaves a forbidden store, although no other one is allowed"
+    };
+}
+
+static err_t check_region(struct pd *pd, const struct pd_rule *rule, const struct pd_region *region,
+                          struct pd_search *s, struct err *e)
 {
     const struct pd_rules *t = pd->rules.table;
-    while (worst->code != ERR_FAILED_PRECONDITION) {
+    if (region == NULL || region->view.leader_store == 0) /* its row may lack the latest replica */
+        return err_set(e, ERR_SERVER_IS_BUSY, "a region has not reported a leader yet");
+    struct pd_region_view r = pd_view_region(pd, region);
+    r.to = added_store(pd, r.id) != 0 ? added_store(pd, r.id) : r.to;
+    err_t rc = pd_forbidden_check(t, rule, &r, e);
+    if (rc != ERR_FAILED_PRECONDITION)
+        return rc;
+    if (!s->is_new || !may_shrink(t, rule, &r))
+        return s->ignores_stuck ? ERR_OK : rc;
+    propose_removal(&r, find_store(t, rule, &r), s);
+    return err_set(e, ERR_SERVER_IS_BUSY, "region %llu gives up its replicas on forbidden stores",
+                   ID(r.id));
+}
+
+void pd_forbidden_search(struct pd *pd, struct bytes from, struct bytes to, struct pd_search *s)
+{
+    const struct pd_rules *t = pd->rules.table;
+    for (bool is_last = false; !is_last && s->worst.code != ERR_FAILED_PRECONDITION;) {
         const struct pd_region *r = pd_regions_find_by_key(&pd->regions, from);
-        bool is_last =
-            r == NULL || r->view.end_unbounded || bytes_compare(r->view.end_key, to) >= 0;
+        is_last = r == NULL || r->view.end_unbounded || bytes_compare(r->view.end_key, to) >= 0;
         const struct pd_region_view part = { .end_key = is_last ? to : r->view.end_key };
-        size_t first = pd_rules_find(t, from);
-        check_region(pd, r, first, pd_rules_end(t, first, &part), with_obstacles, worst);
-        if (is_last)
-            return;
+        size_t first = pd_rules_find(t, from), end = pd_rules_end(t, first, &part);
+        for (const struct pd_rule *rule = t->items; rule < t->items + t->count; rule++) {
+            struct err e;
+            err_t rc = places_rows(rule) && pd_rules_cover(t, rule, first, end)
+                           ? check_region(pd, rule, r, s, &e)
+                           : ERR_OK;
+            if (rc != ERR_OK && rc != s->worst.code && s->worst.code != ERR_FAILED_PRECONDITION)
+                s->worst = e;
+        }
         from = part.end_key;
     }
 }

@@ -11,6 +11,7 @@
 #include "codec.h"
 #include "pd/metadata.h"
 #include "pd_int.h"
+#include "plan/forbidden.h"
 #include "storage/store.h"
 
 /* Further namespaces get a short text, so that the row fits into a log entry beside the table of rules. */
@@ -44,10 +45,8 @@ const struct pd_admissions *pd_admissions_get(const struct pd *pd)
 
 /* ---- Where a namespace is ---- */
 
-/* Checks the keys that begin with these ids: of a namespace, and for records that of their keys (0: all). Keeps the
- * worst result in `worst`. */
-static void check_range(struct pd *pd, uint32_t ns, uint32_t about, bool with_obstacles,
-                        struct err *worst)
+/* Searches the keys that begin with these ids: of a namespace, and for records that of their keys (0: all). */
+static void search_range(struct pd *pd, uint32_t ns, uint32_t about, struct pd_search *search)
 {
     uint8_t from[8], to[8];
     size_t len = about != 0 ? 8 : 4;
@@ -55,29 +54,47 @@ static void check_range(struct pd *pd, uint32_t ns, uint32_t about, bool with_ob
     store_u32_be(from + 4, about);
     memcpy(to, from, sizeof to);
     store_u32_be(to + len - 4, (about != 0 ? about : ns) + 1);
-    pd_forbidden_in_range(pd, bytes_from(from, len), bytes_from(to, len), with_obstacles, worst);
+    pd_forbidden_search(pd, bytes_from(from, len), bytes_from(to, len), search);
 }
 
-err_t pd_admissions_check_replicas(struct pd *pd, uint32_t ns, struct err *e)
+/* Searches a namespace, and the records of its keys (lua/lib/rules/records.lua). */
+static void search_namespace(struct pd *pd, uint32_t ns, struct pd_search *search)
 {
-    struct err worst = { 0 };
-    bool is_follower = false;
-    if (pd->rules.table == NULL)
-        return ERR_OK;
     const struct value *followers = value_get(pd->rules.table->tree, "followers");
+    bool is_follower = false;
+    search->is_new = pd_admissions_check(&pd->admissions, ns, NULL) != ERR_OK;
+    search->ignores_stuck = false;
+    search->worst.code = ERR_OK;
     for (size_t i = 0; followers != NULL && followers->kind == VALUE_LIST && i < followers->count;
          i++) {
         double id = followers->items[i].kind == VALUE_NUMBER ? followers->items[i].number : 0;
         is_follower = is_follower || id == ns;
         if (id >= 1 && id < UINT32_MAX && id != ns)
-            check_range(pd, (uint32_t)id, ns, /* with_obstacles */ true, &worst);
+            search_range(pd, (uint32_t)id, ns, search);
     }
     /* One rule that cannot hold must not stop the records of all other keys. */
-    check_range(pd, ns, /* about */ 0, !is_follower, &worst);
-    if (worst.code == ERR_SERVER_IS_BUSY && pd->pause.repairs && pd_pause_left_ms(pd) > 0)
+    search->ignores_stuck = is_follower;
+    search_range(pd, ns, /* about */ 0, search);
+}
+
+err_t pd_admissions_check_replicas(struct pd *pd, uint32_t ns, struct err *e)
+{
+    struct pd_search search = { 0 };
+    const struct err *worst = &search.worst;
+    if (pd->rules.table != NULL)
+        search_namespace(pd, ns, &search);
+    if (worst->code == ERR_SERVER_IS_BUSY && pd->pause.repairs && pd_pause_left_ms(pd) > 0)
         return err_set(e, ERR_FAILED_PRECONDITION,
-                       "%s, and repairs are paused: run flotilla policy resume", worst.msg);
-    return worst.code == ERR_OK ? ERR_OK : err_set(e, worst.code, "%s", worst.msg);
+                       "%s, and repairs are paused: run flotilla policy resume", worst->msg);
+    return worst->code == ERR_OK ? ERR_OK : err_set(e, worst->code, "%s", worst->msg);
+}
+
+size_t pd_admissions_proposals(struct pd *pd, struct pd_proposal *ret, size_t max)
+{
+    struct pd_search search = { .removals = ret, .max = max };
+    for (size_t i = 0; i < pd->admissions.count && search.count < max; i++)
+        search_namespace(pd, pd->admissions.waiting[i].id, &search);
+    return search.count;
 }
 
 /* Returns true if a rule may cover the namespace, and the table is older than that. */
@@ -105,8 +122,8 @@ static bool awaits_table(const struct pd_rules *t, const struct storage_namespac
 static bool awaits_first_table(const struct pd *pd)
 {
     const struct pd_rules_state *s = &pd->rules;
-    if (s->table != NULL || (s->offered && s->held[0] == '\0') || pd->plan_error[0] != '\0' ||
-        env_now(pd->env) - pd->session_began > 2 * PD_DOWN_MS * MS)
+    if (!pd->has_policy || s->table != NULL || (s->offered && s->held[0] == '\0') ||
+        pd->plan_error[0] != '\0' || env_now(pd->env) - pd->session_began > 2 * PD_DOWN_MS * MS)
         return false;
     for (size_t i = 0; i < pd->stores.count; i++)
         if (pd->stores.items[i]->rules_digest != 0)

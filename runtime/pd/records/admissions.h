@@ -36,6 +36,9 @@ struct pd;
 const struct pd_admissions *pd_admissions_get(const struct pd *pd);
 /* Admits a namespace wherever its replicas are. The change is durable after pd_wait(). */
 void pd_admissions_override(struct pd *pd, uint32_t ns);
+struct pd_proposal;
+/* Writes at most `max` proposals to `ret` that help waiting namespaces, and returns how many. There must be a table of rules. */
+size_t pd_admissions_proposals(struct pd *pd, struct pd_proposal *ret, size_t max);
 /* Checks that no forbidden store has or gets a replica of a namespace now, whether it is new or not. Errors as of
  * pd_admissions_check(), with the store and the rule in the text. */
 MUST_USE err_t pd_admissions_check_replicas(struct pd *pd, uint32_t ns, struct err *e);
