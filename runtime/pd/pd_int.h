@@ -373,8 +373,8 @@ bool pd_enforce_offer(struct pd *pd, struct bytes row);
 MUST_USE err_t pd_enforce_check(const struct pd *pd, const struct pd_view *view,
                                 const struct pd_region_view *region, const struct pd_proposal *p,
                                 struct err *e);
-/* Writes at most `max` proposals to `ret`, and returns how many: they cancel forbidden directives, and split regions at
- * the boundaries of scopes. The caller frees their `split_key`. */
+/* Writes at most `max` proposals to `ret`, and returns how many: they cancel forbidden directives, split regions at the
+ * boundaries of scopes, and help waiting namespaces. The caller frees their `split_key`. */
 size_t pd_enforce_proposals(struct pd *pd, struct pd_proposal *ret, size_t max);
 /* Adds `unmet` to the description of a rule, if the last plan has found that it is not met. */
 void pd_enforce_describe_unmet(const struct pd *pd, const struct pd_rule *rule, struct value *ret);
@@ -390,14 +390,6 @@ bool pd_forbidden_has_rule(const struct pd_rules *t);
  * ERR_SERVER_IS_BUSY: a replica has yet to move. ERR_FAILED_PRECONDITION: it cannot. `e` may be NULL. */
 MUST_USE err_t pd_forbidden_check(const struct pd_rules *t, const struct pd_rule *rule,
                                   const struct pd_region_view *region, struct err *e);
-/* The same for all regions and rules of the keys [from, to); there must be a table. An error replaces `worst` if it is
- * worse. Replicas that cannot move count only `with_obstacles`. */
-void pd_forbidden_in_range(struct pd *pd, struct bytes from, struct bytes to, bool with_obstacles,
-                           struct err *worst);
-
-/* rewinds.c: notes a region's report; then, after each heartbeat, notes new losses and ends waits. */
-void pd_rewinds_see_region(struct pd *pd, const struct pd_region_view *r);
-void pd_rewinds_update(struct pd *pd, uint64_t sender);
 
 /* admissions.c: admits the new namespaces that no forbidden store has. */
 void pd_admissions_update(struct pd *pd);
