@@ -391,6 +391,10 @@ bool pd_forbidden_has_rule(const struct pd_rules *t);
 MUST_USE err_t pd_forbidden_check(const struct pd_rules *t, const struct pd_rule *rule,
                                   const struct pd_region_view *region, struct err *e);
 
+/* rewinds.c: notes a region's report; then, after each heartbeat, notes new losses and ends waits. */
+void pd_rewinds_see_region(struct pd *pd, const struct pd_region_view *r);
+void pd_rewinds_update(struct pd *pd, uint64_t sender);
+
 /* admissions.c: admits the new namespaces that no forbidden store has. */
 void pd_admissions_update(struct pd *pd);
 
