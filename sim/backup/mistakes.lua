@@ -9,7 +9,7 @@ return {
   },
   {
     name = 'a later backup counts as a gap', module = 'repository.standby.update',
-    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 94,
+    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 107,
   },
   {
     name = 'a journal entry is dropped half applied', module = 'repository.standby.journal',
@@ -31,29 +31,29 @@ return {
   },
   {
     name = 'a chain goes on without its receipt', module = 'repository.follow',
-    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 13, stress = 'rollbacks',
+    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 14, stress = 'rollbacks',
   },
   {
     name = 'SIGTERM saves nothing', module = 'repository.follow',
-    old = 'cli.attempt(save_the_rest, f)', new = 'cli.OK', shows_as = 'after SIGTERM', seed = 2,
+    old = 'cli.attempt(save_the_rest, f)', new = 'cli.OK', shows_as = 'after SIGTERM', seed = 3,
   },
   {
     name = 'a switchover does not wait for pending writes', module = 'switchover',
-    old = 'store.pending > 0', new = 'false', shows_as = 'before the last write', seed = 3, stress = 'pending writes',
+    old = 'store.pending > 0', new = 'false', shows_as = 'before the last write', seed = 9, stress = 'pending writes',
   },
   {
     name = 'a second process begins its own chain', module = 'repository.follow',
-    old = 'local is_open = ', new = 'local is_open = false and ', shows_as = 'a second chain', seed = 1,
+    old = 'local is_open = ', new = 'local is_open = false and ', shows_as = 'a second chain', seed = 4,
   },
   {
     name = 'a backup gets its manifest although the cluster has refused the receipt', module = 'repository.run',
-    old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 31,
+    old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 36,
     stress = 'rollbacks within a backup',
   },
   {
     name = 'a backup without a receipt is not announced', module = 'repository.run',
     old = '  local function confirm()', new = 'if not id then return nil end local function confirm()',
-    shows_as = 'is listed, and restores', seed = 19, stress = 'rollbacks within a backup',
+    shows_as = 'is listed, and restores', seed = 47, stress = 'rollbacks within a backup',
   },
   {
     name = 'a process that joins a chain dates it by an earlier present', module = 'repository.follow',
@@ -67,7 +67,7 @@ return {
   },
   {
     name = 'a journal entry is applied again without new sequence numbers', module = 'repository.standby.journal',
-    old = '(s, entry)\n  s.token:commit(nil, rows_in(content))', new = '(s, entry)', shows_as = 'no commit has granted', seed = 1,
+    old = '(s, entry)\n  s.token:commit(nil, rows_in(content))', new = '(s, entry)', shows_as = 'no commit has granted', seed = 2,
   },
   {
     name = 'the barrier is rounded down', module = 'switchover',
@@ -76,21 +76,21 @@ return {
   },
   {
     name = 'a stop of writes relies on an earlier check of the files', module = 'repository.base',
-    old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 15,
+    old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 20,
     stress = 'damages before a switchover',
   },
   {
     name = 'a backup compares the files with an earlier status', module = 'repository.run',
     old = 'forgotten_stamp(r, file, status)\n  made', new = 'forgotten_stamp(r, last_changes(r), status)\n  made',
-    shows_as = 'tells of a rollback', seed = 21, stress = 'slow listings',
+    shows_as = 'tells of a rollback', seed = 55, stress = 'slow listings',
   },
   {
     name = 'a follower that is behind waits for its next round', module = 'repository.follow',
-    old = 'is_behind = is_queue_full(f)', new = 'is_behind = false', shows_as = 'does not catch up', seed = 7000072,
+    old = 'is_behind = is_queue_full(f)', new = 'is_behind = false', shows_as = 'does not catch up', seed = 3, stress = 'small queues',
   },
   {
     name = 'only a listed backup makes a gap count', module = 'repository.follow', shows_as = 'the status hides the gap',
-    old = 'or f.report.status.repository == f.repo.place.name\n', new = '\n', seed = 178561940688802,
+    old = 'or f.report.status.repository == f.repo.place.name\n', new = '\n', seed = 14, stress = 'a loss after the first backup',
   },
   {
     name = 'a backup takes the last good one for forgotten', module = 'repository.run',

@@ -79,6 +79,21 @@ local function new_repository(world, name)
   return new
 end
 
+--- Loses changes when the first backup is recorded, before `backup follow` can list it.
+---@param pair backup.Pair
+local function lose_early(pair)
+  local world, first, limit = pair.world, pair.first, pair.first.limit
+  world:wait(math.huge, function() return first.disk.last_good.name end)
+  pair.storage.outage = 'refused'
+  for _ = 1, 3 do -- a chain without a backup must lie between
+    first.limit = 0
+    world:sleep(40000)
+    first.limit = limit
+    world:sleep(20000)
+  end
+  pair.storage.outage = nil
+end
+
 --- Sets up continuous backup and a standby for a cluster.
 ---@param world backup.World
 ---@param first backup.Cluster
@@ -102,10 +117,12 @@ local function protect(world, first, repository, is_taken_over)
   users.begin(pair)
   for _ = 1, world:pick { 1, 1, 2 } do
     serve(pair, 'follow', first, {
-      action = 'follow', key = 'backup.key', every = world:pick { '1s', '3s', '10s', '10s', '20s' },
+      action = 'follow', key = 'backup.key',
+      every = world.stress == 'small queues' and '60s' or world:pick { '1s', '3s', '10s', '10s', '20s' },
       ['new-cluster'] = is_taken_over and '' or nil,
     })
   end
+  if world.stress == 'a loss after the first backup' then world:spawn(lose_early, pair) end
   pair.views = { pair }
   if world:chance(0.2) then
     local spare = new_repository(world, 'spare-' .. first.name)
@@ -304,6 +321,7 @@ end
 function story.tell(world)
   local first, repository, is_taken_over = cluster.new(world, 'A'), new_repository(world, 'vault'), false
   for name, choices in values.pairs(LIMITS) do world.limits[name] = choices[world:draw(1, 3)] end
+  if world.stress == 'small queues' then world.limits.FILE_BYTES, world.limits.QUEUE_BYTES = 100, 300 end
   first:create('orders', 'txn')
   for _ = 1, 2 do
     local pair = protect(world, first, repository, is_taken_over)

@@ -21,7 +21,7 @@ local values = require 'backup.values'
 ---@field processes backup.Process[]      by their ids
 ---@field require_of_probes function?    the processes of the checks share their modules
 ---@field all_awake_ms number            no process is suspended, or hangs, beyond this time
----@field stress string?                a kind of fault that each storm has, 'pending writes' or 'slow listings'
+---@field stress string?                a kind of fault that each storm has, or another rare event that mistakes.lua names
 ---@field limits table<string, number>   they replace the program's constants of these names
 ---@field editions table<string, table>  of the users and the policy, by the values that were written under them (protection.lua)
 ---@field has_rolled_back boolean?
