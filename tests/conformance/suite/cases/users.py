@@ -87,7 +87,8 @@ async def rights(s: Stage) -> None:
     for user, client in clients.items():
         await client.do("put", key=user, value="before")
         (await client.attempt("put", key="other", value="v")).expect("PERMISSION_DENIED")
-    logins = {"anna": {}, "bob": {"FLOTILLA_USER": "bob", "FLOTILLA_PASSWORD": PASSWORD}}
+    logins: dict[str, dict[str, str]] = {
+        "anna": {}, "bob": {"FLOTILLA_USER": "bob", "FLOTILLA_PASSWORD": PASSWORD}}
     for user, login in logins.items() if "environment" in clients["bob"].features else ():
         client, reply = await connect_with(s, cluster, FLOTILLA_CERTS=str(anna), **login)
         reply.expect("OK")
@@ -125,8 +126,10 @@ async def revocations(s: Stage) -> None:
     async def reads() -> bool:
         return (await client.attempt("get", key="k")).code == "OK"
 
-    for damage in lambda: file.write_text(full[:len(full) // 2]), file.unlink:
-        damage()
+    for is_missing in False, True:
+        file.write_text(full[:len(full) // 2])
+        if is_missing:
+            file.unlink()
         await cluster.kill_node(0)
         await cluster.start_node(0)
         await cluster.insist("region", "check")
