@@ -153,8 +153,8 @@ for name in default events carts; do
     until_does "$f" -n $name-later kv dump
     "$f" -n $name-later kv dump | cmp - "$tmp/dump.live" || failed "the restored namespace $name differs"
 done
-run 0 "$f" -n default-later kv cas other --expect 0 again # the version of the deleted key is kept
-says 3
+run 0 "$f" -n default-later kv cas other --expect 0 again -o json
+run 0 test "$(grep -oP '"version": *\K\d+' <<<"$out")" -gt 2 # that of the deleted key
 
 case_of 'a backup has its regions in key order, whichever stores lead them'
 for i in 4 3 2 1; do
@@ -216,8 +216,8 @@ run 0 "$f" -n facts assert new --key "$tmp/key" sensor:4 temperature 24 -o raw
 says true # a duplicate
 run 1 "$f" kv cas counter --expect 1 three
 run 0 "$f" kv cas counter --expect 2 three
-run 0 "$f" kv cas gone --expect 0 again
-says 3
+run 0 "$f" kv cas gone --expect 0 again -o json
+run 0 test "$(grep -oP '"version": *\K\d+' <<<"$out")" -gt 2
 run 0 "$f" -n carts kv put user:7 plums
 run 0 "$f" -n carts kv get user:7
 is 'apples,pears,plums'

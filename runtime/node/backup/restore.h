@@ -2,7 +2,8 @@
  *
  *   RestoreBegin    checks that all stores can read log entries with the rows of a backup
  *   (the client creates namespaces with the mark `restoring`, and writes their rows: RestoreRows, in kv/batch.c)
- *   RestoreEnd      renames all these namespaces to their final names in one log entry, and removes the marks
+ *   RestoreEnd      renames all these namespaces to their final names in one log entry, and removes the marks.
+ *                   Before that, it tells the stores that earlier versions and watch marks are void (pd/rewinds.h)
  *
  * So a namespace has its final name only when it has all its rows. The leader of the system region answers both
  * requests. */

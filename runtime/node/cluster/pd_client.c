@@ -1,90 +1,26 @@
-#include "pd_client.h"
+#include "pd_client_int.h"
 
 #include <assert.h>
 
-#include "base/codec.h"
 #include "base/container.h"
-#include "base/digest.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/utf8.h"
 #include "net/status.h"
-#include "join.h"
-#include "node_int.h"
-#include "run_operators.h"
 #include "pd/version.h"
 #include "storage/damage.h"
 #include "region/change_log.h"
 #include "region/confirm.h"
 #include "quotas.h"
-#include "reports.h"
 #include "round_trips.h"
 #include "store_check.h"
 
 #define POLL_NS      (100 * MS)  /* interval of checks for changes */
 #define HEARTBEAT_NS (1000 * MS) /* interval of heartbeats without changes */
 #define TIMEOUT_NS   (3000 * MS)
-#define UNKNOWN_NS   (10000 * MS) /* how long an unknown namespace is remembered */
 #define LOST_NS      (10000 * MS) /* after this time without a response, cluster.join is tried too */
 #define SEARCH_NS    (3000 * MS)  /* pause between two searches with cluster.join */
-enum {
-    REDIRECTS_MAX = 3,
-    UNKNOWN_MAX = 8, /* unknown namespaces that are remembered */
-};
-
-/* A namespace that a request has named and that this store does not know. */
-struct unknown_namespace {
-    uint64_t key;   /* its id, or a hash of its name */
-    uint64_t since; /* env_now() of the first request for it */
-};
-
-struct node_pd_client {
-    struct node *node;
-    struct pd_metadata metadata;
-    struct node_reports reports;
-    struct node_operators operators;
-    struct env_timer timer;
-    struct net_peer_call call;
-    struct buf heartbeat;    /* the last one, encoded */
-    uint64_t starting_until; /* for node_pd_client_is_starting(); 0: not started */
-    bool running;            /* between node_pd_client_start() and node_pd_client_stop() */
-    bool awaits_response;    /* the last heartbeat has no response yet */
-    bool send_again;         /* send another heartbeat at once, or after the awaited response */
-    bool has_reported_hang;  /* in the last heartbeat, which the PD leader then does not record */
-    uint64_t
-        judged_loss; /* the `loss` of pd/rewinds.h for which its old files were kept, if it had any */
-    uint64_t target;           /* store that the last heartbeat went to; 0: no store was known */
-    uint64_t pd_leader;        /* according to other stores; 0: not known */
-    uint64_t not_leader;       /* the last store that was not the PD leader, or did not answer */
-    uint64_t last_tried;       /* while the PD leader is not known: the store that was tried last */
-    unsigned redirects;        /* since the last accepted heartbeat */
-    uint64_t next_heartbeat;   /* env_now() at which it is due, if nothing changes before */
-    uint64_t sent_at;          /* env_now() of the last heartbeat */
-    uint64_t answered_sent_at; /* env_now() when the last answered heartbeat was sent */
-    char policy_error[PD_TEXT_MAX]; /* as in the last response */
-    /* the counters that regions_changed_since_last_call() read at its last call */
-    uint64_t last_counters[4];
-    struct unknown_namespace unknown_namespace[UNKNOWN_MAX];
-    struct region_barrier barrier;            /* proves that this store leads region 1 */
-    bool proving;                             /* `barrier` is running */
-    uint64_t proof_start;                     /* env_now() when `barrier` was started */
-    uint64_t last_proof;                      /* `proof_start` of the last successful proof */
-    uint64_t partitioned[NODE_PARTITION_MAX]; /* stores that do not get this node's messages */
-    unsigned partitioned_count;
-    /* requests the addresses of the stores from the nodes in cluster.join, while no known address works */
-    struct node_join search;
-    bool searching;
-    uint64_t next_search; /* env_now() before which no further search begins */
-    /* `min_version`: that of the data directory (pd/version.h). `next_min_version`: the one that `version_job` is
-     * writing; 0: none. */
-    uint32_t min_version, next_min_version;
-    struct env_job version_job;
-    err_t version_rc;      /* result of `version_job` */
-    struct env_lane *lane; /* writes the files STORES and IDENT */
-    struct stores_file stores_file;
-    void (*heard)(void *user);
-    void *heard_user;
-};
+enum { REDIRECTS_MAX = 3 };
 
 void node_pd_client_observe(struct node_pd_client *a, void (*heard)(void *user), void *user)
 {
@@ -697,143 +633,7 @@ void node_pd_client_heartbeat_now(struct node_pd_client *a)
         env_timer_start(a->node->env, &a->timer, 0);
 }
 
-/* ---- Unknown namespaces, and the incarnations of stores ------------------------------------- */
-
-static void proof_ended(struct region_barrier *b)
-{
-    struct node_pd_client *a = container_of(b, struct node_pd_client, barrier);
-    a->proving = false;
-    if (b->rc == ERR_OK)
-        a->last_proof = a->proof_start;
-}
-
-/* Proves that this store leads region 1, and then sets a->last_proof: at once if it has a lease, else in a later
- * turn. */
-static void prove_leadership(struct node_pd_client *a, uint64_t now)
-{
-    if (a->proving)
-        return;
-    a->proving = true;
-    a->proof_start = now;
-    a->barrier = (struct region_barrier){ .region_id = REGION_SYSTEM,
-                                          .deadline = now + TIMEOUT_NS,
-                                          .done = proof_ended };
-    region_barrier(a->node->regions, &a->barrier);
-}
-
-/* Called for a namespace that this store does not know. Returns NOT_FOUND if the namespace certainly does not exist,
- * and SERVER_IS_BUSY while it may be new. The leader of region 1 knows all namespaces, but must first prove that it
- * still leads. Other stores must first get the response to a new heartbeat, which has the new namespaces. `key`: as in
- * struct unknown_namespace. */
-static err_t check_unknown(struct node_pd_client *a, uint64_t key)
-{
-    struct node *n = a->node;
-    uint64_t now = env_now(n->env);
-    bool leads = region_leads(n->regions, REGION_SYSTEM, NULL);
-    if (leads)
-        prove_leadership(a, now);
-    bool proved_at_once = leads && a->last_proof == now;
-    if (proved_at_once)
-        return ERR_NOT_FOUND;
-    struct unknown_namespace *oldest = &a->unknown_namespace[0];
-    for (unsigned i = 0; i < UNKNOWN_MAX; i++) {
-        struct unknown_namespace *entry = &a->unknown_namespace[i];
-        /* true: this store knows all namespaces that were created before entry->since */
-        bool up_to_date =
-            leads ? a->last_proof >= entry->since : a->answered_sent_at > entry->since;
-        if (entry->key == key && now - entry->since < UNKNOWN_NS)
-            return up_to_date ? ERR_NOT_FOUND : ERR_SERVER_IS_BUSY;
-        if (entry->since < oldest->since)
-            oldest = entry;
-    }
-    /* the first request for this namespace: its entry replaces the oldest one */
-    *oldest = (struct unknown_namespace){ key, now };
-    if (!leads)
-        node_pd_client_heartbeat_now(a);
-    return ERR_SERVER_IS_BUSY;
-}
-
-/* The store's own replica of region 1 and its cache may each be behind the other. A drop is never undone, so the one
- * that knows of it is right. So is the one with the later change of the history. */
-static const struct storage_namespace *find_even_if_dropped(const struct node_pd_client *a,
-                                                            uint32_t id)
-{
-    const struct storage_namespace *own = storage_namespace_by_id(a->node->store, id),
-                                   *cached = pd_metadata_find_namespace(&a->metadata, id);
-    if (own == NULL || cached == NULL || storage_namespace_is_dropped(own))
-        return own != NULL ? own : cached;
-    return storage_namespace_is_dropped(cached) ||
-                   cached->mode.history_since > own->mode.history_since
-               ? cached
-               : own;
-}
-
-enum mode_kind node_pd_client_mode(const struct node_pd_client *a, uint32_t id)
-{
-    const struct storage_namespace *ns = id != 1 ? find_even_if_dropped(a, id) : NULL;
-    return ns != NULL ? ns->mode.kind : MODE_STRONG;
-}
-
-bool node_pd_client_is_dropped(const struct node_pd_client *a, uint32_t id)
-{
-    const struct storage_namespace *ns = find_even_if_dropped(a, id);
-    return ns != NULL && storage_namespace_is_dropped(ns);
-}
-
-bool node_pd_client_has_saved(struct node_pd_client *a, bool is_cached)
-{
-    if (is_cached)
-        return stores_file_is_saved(&a->stores_file, &a->metadata);
-    node_pd_client_heartbeat_now(a);
-    return false;
-}
-
-err_t node_pd_client_check_namespace(struct node_pd_client *a, uint32_t id)
-{
-    if (id == 1 /* "default" */ || node_pd_client_namespace_by_id(a, id) != NULL)
-        return ERR_OK;
-    return node_pd_client_is_dropped(a, id) ? ERR_NOT_FOUND : check_unknown(a, id);
-}
-
-err_t node_pd_client_find_namespace(struct node_pd_client *a, struct bytes name,
-                                    struct storage_namespace *ret)
-{
-    if (node_pd_client_namespace_by_name(a, name, ret))
-        return ERR_OK;
-    struct digest d = digest_of(name);
-    /* The key is a hash of the name. Its top bit is set, so that it cannot equal a namespace id. */
-    return check_unknown(a, load_u64(d.bytes) | UINT64_C(1) << 63);
-}
-
-const struct storage_namespace *node_pd_client_namespace_by_id(const struct node_pd_client *a,
-                                                               uint32_t id)
-{
-    const struct storage_namespace *ns = find_even_if_dropped(a, id);
-    return ns != NULL && !storage_namespace_is_dropped(ns) ? ns : NULL;
-}
-
-void node_pd_client_namespaces(const struct node_pd_client *a,
-                               void (*each)(void *user, const struct storage_namespace *ns),
-                               void *user)
-{
-    storage_namespaces(a->node->store, each, user);
-    for (size_t i = 0; i < a->metadata.named_count; i++)
-        if (!storage_namespace_is_dropped(a->metadata.named[i]))
-            each(user, a->metadata.named[i]);
-}
-
-bool node_pd_client_namespace_by_name(const struct node_pd_client *a, struct bytes name,
-                                      struct storage_namespace *ret)
-{
-    const struct storage_namespace *cached = pd_metadata_find_namespace_by_name(&a->metadata, name);
-    if (storage_namespace_find(a->node->store, name, ret) == ERR_OK &&
-        !node_pd_client_is_dropped(a, ret->id))
-        return true;
-    if (cached == NULL || node_pd_client_is_dropped(a, cached->id))
-        return false;
-    *ret = *cached;
-    return true;
-}
+/* ---- The incarnations of stores ------------------------------------------------------------ */
 
 err_t node_pd_client_check_store(const struct node_pd_client *a, uint64_t store,
                                  uint64_t incarnation, struct err *e)
