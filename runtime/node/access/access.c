@@ -20,7 +20,9 @@
 #include "proto/txnpb.h"
 #include "script/app.h"
 
-#define NOT_RECEIVED "this node has not received the list of users yet: nothing was done, try again"
+#define NOT_RECEIVED                                                                               \
+    "this node has not received the list of users yet: nothing was done, try again. While it "     \
+    "reaches no PD leader, use a certificate (flotilla --certs DIR) or flotilla console"
 
 /* The rights of callers that are not users: nodes and the console may do everything, all others nothing. */
 static const struct pd_user all_rights = { .rights = PD_RIGHT_ADMIN }, no_rights = { 0 };
@@ -31,16 +33,23 @@ static const struct pd_metadata *metadata_of(const struct node *n)
 }
 
 /* Returns true if this node can tell whether the cluster has users. The first user needs TLS on all nodes. An empty list
- * from before the node's start is in doubt, because that user may have been created while the node was down. */
-static bool knows_users(const struct node *n, const struct pd_metadata *m)
+ * from before the node's start is in doubt, because that user may have been created while the node was down. If no PD
+ * leader answers, that list counts for callers with a certificate, as any saved list does, but never for anonymous ones. */
+static bool knows_users(const struct node *n, const struct pd_metadata *m, bool is_anonymous)
 {
     return m->users.count > 0 || !config_has_tls(&n->config) ||
-           (m->users_known && !node_pd_client_is_starting(n->pd_client));
+           (m->users_known && (is_anonymous ? node_pd_client_has_heard(n->pd_client)
+                                            : !node_pd_client_is_starting(n->pd_client)));
 }
 
-static bool has_no_users(const struct node *n, const struct pd_metadata *m)
+static bool has_no_users(const struct node *n, const struct pd_metadata *m, bool is_anonymous)
 {
-    return m->users.count == 0 && knows_users(n, m);
+    return m->users.count == 0 && knows_users(n, m, is_anonymous);
+}
+
+static bool is_anonymous(const struct net_caller *c)
+{
+    return !c->peer->has_certificate && c->store == 0;
 }
 
 /* ---- Health checks ------------------------------------------------------------------------ */
@@ -147,7 +156,9 @@ err_t node_access_check_open(const struct node *n, struct err *e)
     const struct pd_metadata *m = metadata_of(n);
     if (m->users.count > 0)
         return err_set(e, ERR_PERMISSION_DENIED, "%s", how_to_authenticate(n));
-    return knows_users(n, m) ? ERR_OK : err_set(e, ERR_SERVER_IS_BUSY, NOT_RECEIVED);
+    return knows_users(n, m, /* is_anonymous */ true)
+               ? ERR_OK
+               : err_set(e, ERR_SERVER_IS_BUSY, NOT_RECEIVED);
 }
 
 /* Refuses a caller that is not a user. The error message says why, and what to do. */
@@ -485,11 +496,12 @@ bool node_access_is_admin(void *node, struct bytes name)
 err_t node_access_find_user(struct node *n, struct net_caller *caller, const struct pd_user **ret)
 {
     const struct pd_metadata *m = metadata_of(n);
-    bool is_open = has_no_users(n, m) && caller->login == 0 && !caller->peer->is_stranger;
+    bool is_open = has_no_users(n, m, is_anonymous(caller)) && caller->login == 0 &&
+                   !caller->peer->is_stranger;
     *ret = is_open ? &all_rights : user_of(n, caller);
-    return *ret != &no_rights  ? ERR_OK
-           : knows_users(n, m) ? ERR_PERMISSION_DENIED
-                               : ERR_SERVER_IS_BUSY;
+    return *ret != &no_rights                        ? ERR_OK
+           : knows_users(n, m, is_anonymous(caller)) ? ERR_PERMISSION_DENIED
+                                                     : ERR_SERVER_IS_BUSY;
 }
 
 /* Returns true if the caller may get a console on the node's port, provided that it has the right. A client without TLS
@@ -523,7 +535,8 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t numb
     const struct pd_metadata *m = metadata_of(n);
     /* A client with a gateway's certificate has no rights if there are users (identify()). If there are none, it has
      * only the rights of a gateway: otherwise a stolen certificate would be enough to create the first user. */
-    bool is_gateway = caller->peer->is_gateway && (caller->store != 0 || has_no_users(n, m));
+    bool is_open = has_no_users(n, m, is_anonymous(caller));
+    bool is_gateway = caller->peer->is_gateway && (caller->store != 0 || is_open);
     if (is_gateway && method->gateway != GATEWAY_ALLOWED) {
         snprintf(why, size,
                  "only stores may do this, and the sender has a gateway certificate: run the "
@@ -537,14 +550,14 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t numb
         return record_refusal(n, method, caller, body, ERR_PERMISSION_DENIED, why);
     }
     /* without users all is allowed, except to a caller that has logged in as a user who was removed since */
-    if (has_no_users(n, m) && caller->login == 0)
+    if (is_open && caller->login == 0)
         return ERR_OK;
     const struct pd_user *user = user_of(node, caller);
     if ((user->rights & PD_RIGHT_ADMIN) != 0)
         return ERR_OK;
     if (method->need == NEEDS_NOTHING || asks_for_health(caller, method->need, body))
         return ERR_OK;
-    if (!knows_users(n, m)) {
+    if (!knows_users(n, m, is_anonymous(caller))) {
         snprintf(why, size, NOT_RECEIVED);
         return ERR_SERVER_IS_BUSY;
     }
@@ -636,7 +649,8 @@ const struct pd_user *node_access_user_of(const struct node *n, const struct val
 {
     const struct pd_metadata *m = metadata_of(n);
     struct node_sender s = node_access_sender(arguments);
-    if (has_no_users(n, m) || s.kind == NODE_SENDER_TRUSTED)
+    if (has_no_users(n, m, /* is_anonymous */ s.kind != NODE_SENDER_USER) ||
+        s.kind == NODE_SENDER_TRUSTED)
         return &all_rights;
     const struct pd_user *user =
         s.kind == NODE_SENDER_USER ? pd_users_find(&m->users, s.name) : NULL;
@@ -724,6 +738,8 @@ static err_t check_sender(const struct node *n, const struct node_command *row,
     struct node_sender s = node_access_sender(arguments);
     if (s.kind == NODE_SENDER_TRUSTED ||
         (s.kind == NODE_SENDER_LOCAL && row->name != NULL && is_health_check(BYTES(row->name))))
+        return ERR_OK;
+    if (has_no_users(n, m, /* is_anonymous */ s.kind != NODE_SENDER_USER))
         return ERR_OK;
     if (m->users.count == 0 || s.kind != NODE_SENDER_USER)
         return node_access_check_open(n, e);

@@ -443,6 +443,33 @@ TEST(access_doubts_a_saved_empty_list_of_users_at_the_start)
     fixture_free(f);
 }
 
+TEST(access_admits_nobody_without_a_certificate_until_a_pd_leader_answers)
+{
+    struct fixture *f = fixture_new();
+    struct err e = { 0 };
+    struct net_caller local = caller_of('L'), certified = caller_of('1');
+    struct value of_local = arguments_of("who=admin:127.0.0.1:5"),
+                 of_certified = arguments_of("who=admin:user:stranger");
+    const struct pd_user *user;
+    enum node_exit code;
+    node_close(f->node);
+    CHECK_OK(node_open(&f->options, &f->node, &code, &e), e);
+    strcpy(f->node->config.tls.cert_file, "node.crt");
+    node_pd_client_stop(f->node->pd_client); /* no heartbeat is answered */
+    sim_world_run_for(f->world, UINT64_C(60000000000));
+    CHECK_EQ(authorize(f, &local, NET_LIST_NAMESPACES, BYTES("")), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(node_access_find_user(f->node, &local, &user), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(node_access_check_command(f->node, "log.tail", &of_local, &e), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(http_access_check_plain(f->node, /* is_remote_data */ false, &e), ERR_SERVER_IS_BUSY);
+    CHECK_CONTAINS(e.msg, "--certs");
+    CHECK_EQ(authorize(f, &local, NET_ADMIN, BYTES("\n\6status")), ERR_OK);
+    CHECK_EQ(authorize(f, &certified, NET_LIST_NAMESPACES, BYTES("")), ERR_OK);
+    CHECK_OK(node_access_check_command(f->node, "log.tail", &of_certified, &e), e);
+    value_put_nil(&of_local);
+    value_put_nil(&of_certified);
+    fixture_free(f);
+}
+
 TEST(health_checks_need_no_user_only_over_loopback)
 {
     struct fixture *f = fixture_new();
