@@ -243,7 +243,7 @@ bool net_server_is_crowded(const struct net_server *s);
 bool net_server_take_place(struct net_conn *c, const char *name);
 void net_server_leave_place(struct net_conn *c);
 /* Checks again whether a client is a stranger, and updates server->strangers. If there are too many strangers, closes
- * the oldest idle one. Does nothing before the hello, and for connections of stores. */
+ * the oldest idle one. Does nothing before the hello. Ends the connection of a store that has become a stranger. */
 void net_server_update_stranger(struct net_conn *c);
 /* Call it when a client logs in, or its connection ends. Does nothing if it is no stranger. */
 void net_server_remove_stranger(struct net_conn *c);

@@ -298,12 +298,18 @@ static void add_stranger(struct net_conn *c)
 void net_server_update_stranger(struct net_conn *c)
 {
     struct net_server *s = c->server;
-    if (c->state != NET_CONN_OPEN || c->store != 0)
+    if (c->state != NET_CONN_OPEN)
         return;
     struct net_caller *caller = net_call_caller(c);
+    if (c->store != 0 && (caller->peer->has_certificate || caller->peer->has_credentials))
+        return;
     c->stranger = caller->peer->is_stranger ||
                   (s->has_no_rights != NULL && s->has_no_rights(s->authorize_user, caller));
-    if (!c->stranger)
+    if (c->stranger && c->store != 0) /* nothing else checks its pushes */
+        net_hello_refuse(c, ERR_PERMISSION_DENIED,
+                         "this cluster has users now, so a node must show the certificate of a "
+                         "node: set the tls options of all nodes");
+    else if (!c->stranger)
         net_server_remove_stranger(c);
     else if (!list_linked(&c->among_strangers))
         add_stranger(c);

@@ -1,6 +1,7 @@
 /* What the server does only for stores: it accepts pushes and internal methods, and continues to read while many
  * requests are unanswered. The tests write each frame themselves, and run in the simulator. */
 #include "env/env_ops.h"
+#include "net_int.h"
 #include "testing/rpc_fixture.inc"
 #include "sim_world/world.h"
 
@@ -109,6 +110,26 @@ TEST(net_server_refuses_pushes_of_clients)
     CHECK(message_has(s.message, "pushes are for stores of this cluster"));
     CHECK_EQ(f->pushes, 0);
     CHECK_EQ(stats_of(f).protocol_errors, 1);
+    peer_end(&p);
+    finish();
+}
+
+static bool all_are_strangers(void *user, struct net_caller *caller)
+{
+    (void)user, (void)caller;
+    return true;
+}
+
+/* As when the cluster gets its first user. */
+TEST(net_server_refuses_pushes_of_a_store_that_has_become_a_stranger)
+{
+    begin(35, usual_limits());
+    struct peer p;
+    greet_as_store(&p, 9);
+    f->server->has_no_rights = all_are_strangers;
+    push(&p, NET_RAFT, BYTES("x"));
+    CHECK_EQ(wait_refused(&p).code, ERR_PERMISSION_DENIED);
+    CHECK_EQ(f->pushes, 0);
     peer_end(&p);
     finish();
 }
