@@ -236,9 +236,18 @@ static bool has_in_subject(X509 *certificate, int kind, const char *wanted)
     return found;
 }
 
+/* An operator may well give another tool the same organization and key usage. But tools that are written in Go put the
+ * extensions in another order, and OpenSSL makes longer serial numbers, or counts them. */
 bool tls_is_made_by_flotilla(X509 *certificate)
 {
-    return X509_get_key_usage(certificate) == KU_DIGITAL_SIGNATURE &&
+    static const int extensions[] = { NID_basic_constraints, NID_key_usage, NID_ext_key_usage,
+                                      NID_subject_key_identifier, NID_authority_key_identifier };
+    for (int i = 0; i < (int)(sizeof extensions / sizeof *extensions); i++)
+        if (X509_get_ext_by_NID(certificate, extensions[i], /* from the first */ -1) != i)
+            return false;
+    int serial_bytes = ASN1_STRING_length(X509_get0_serialNumber(certificate));
+    return serial_bytes > 8 && serial_bytes <= 16 &&
+           X509_get_key_usage(certificate) == KU_DIGITAL_SIGNATURE &&
            has_in_subject(certificate, NID_organizationName, "Flotilla");
 }
 

@@ -113,7 +113,7 @@ int tls_no_passphrase(char *out, int size, int writes, void *user);
 /* True if the CA file has an authority with the same name and key as `authority`. Always true if no authority in that
  * file has signed this node's own certificate: a wrong file may have been installed, which must not end connections. */
 bool tls_has_authority(const struct tls_credentials *c, X509 *authority);
-/* True if a certificate has the organization and the key usage of those that Flotilla makes (certificate.h). */
+/* True if a certificate has the form of those that all releases of Flotilla make (certificate.h). */
 bool tls_is_made_by_flotilla(X509 *certificate);
 /* True if a certificate belongs to a node, by the rules in tls.h. A certificate without an extended key usage counts as
  * a user's, although OpenSSL would accept it for a server: many tools make such certificates for users. */

@@ -9,14 +9,16 @@ authority='basicConstraints=critical,CA:TRUE keyUsage=keyCertSign,cRLSign'
 both=extendedKeyUsage=serverAuth,clientAuth
 
 # issue NAME SIGNER EXTENSIONS [DAYS]: makes NAME/user.key, and NAME/user.crt with the signer's certificate after it.
-# NAME/ca.crt is that of the authority "ours". For a root, SIGNER is NAME.
+# NAME/ca.crt is that of the authority "ours". For a root, SIGNER is NAME. $organization begins the subject, and
+# $serial is the serial number, if they are set.
 issue() {
     local dir=$tmp/$1 by=(-CA "$tmp/$2/user.crt" -CAkey "$tmp/$2/user.key")
     [ "$1" != "$2" ] || by=(-key "$dir/user.key")
+    [ -z "${serial:-}" ] || by+=(-set_serial "$serial")
     mkdir "$dir"
     ln -s ../ours.crt "$dir/ca.crt"
     openssl ecparam -genkey -name prime256v1 -out "$dir/user.key"
-    openssl req -new -key "$dir/user.key" -subj "/CN=$1" |
+    openssl req -new -key "$dir/user.key" -subj "${organization:-}/CN=$1" |
         openssl x509 -req "${by[@]}" -days "${4:-90}" -extfile <(tr ' ' '\n' <<<"$3") -out "$dir/user.crt" 2>/dev/null ||
         die "no certificate for $1"
     [ "$1" = "$2" ] || openssl x509 -in "$tmp/$2/user.crt" >>"$dir/user.crt"
@@ -52,6 +54,10 @@ issue plain ours basicConstraints=CA:FALSE
 issue narrow root "$authority extendedKeyUsage=serverAuth"
 issue below narrow $both
 issue expired ours $both -1
+# These resemble Flotilla's own: the second has the order of extensions and the serial number of tools in Go.
+leaf=basicConstraints=critical,CA:FALSE signs=keyUsage=critical,digitalSignature
+organization=/O=Flotilla issue alike ours "$leaf $signs $both"
+organization=/O=Flotilla serial=0x$(openssl rand -hex 16) issue reordered ours "$signs $both $leaf"
 openssl x509 -in "$tmp/db1/user.crt" >"$tmp/leaf.crt"
 while read -r code certificate ca names text; do
     configure "$certificate" "$ca" "${names#-}" "cluster = { join = '127.0.0.1:1' },"
@@ -66,6 +72,8 @@ done <<'CASES'
 2 below root/user.crt - is not for clients
 2 shop ours.crt db* is not in tls.node_names
 2 db1 ours.crt - set tls.node_names
+2 alike ours.crt - set tls.node_names
+2 reordered ours.crt - set tls.node_names
 1 db1 leaf.crt - no CA certificate found
 CASES
 run 2 as server status
