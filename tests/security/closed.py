@@ -133,7 +133,7 @@ def test_verbs() -> None:
 
 
 def test_routes() -> None:
-    paths = set(find(r'"(/[a-z][\w/.]*)"', 'node/http/*.[ch]', 'node/web/*.c'))
+    paths = set(find(r'"(/\w[\w/.-]*)"', 'node/http/*.[ch]', 'node/web/*.c'))
     paths |= {path + 'x' for path in paths if path.endswith('/')} | {'/', '/assertions/x'}
     paths |= {'/' + path.name for path in Path('runtime/node/web/page').iterdir()}
     verbs = find(r'(?s)verbs\[\] = \{(.*?)\}', 'node/http/verbs.c')[0]
