@@ -99,7 +99,7 @@ def test_connections_from_before_the_first_user() -> None:
     page, subscriber, waiter = HTTPConnection('127.0.0.1', port('http')), redis(), redis()
     until(lambda: subscriber.call('SET', 'k', 'v').value == b'OK')
     assert http(page, 'GET', '/api/regions') == 200
-    assert subscriber.call('SUBSCRIBE', 'news').kind == '*'
+    assert subscriber.call('SUBSCRIBE', 'channel').kind == '*'
     waiter.socket.sendall(encode(['BLPOP', 'jobs', 0]))
     native = Native()
     assert native.ask(METHODS['LIST_NAMESPACES']) == 0
@@ -107,7 +107,7 @@ def test_connections_from_before_the_first_user() -> None:
     until(lambda: native.ask(METHODS['LIST_NAMESPACES']) == PERMISSION_DENIED)
     assert http(HTTPConnection('127.0.0.1', port('http')), 'GET', '/api/regions') == 403
     admin = redis('anna')
-    assert admin.call('PUBLISH', 'news', 'secret').value == b'0'
+    assert admin.call('PUBLISH', 'channel', 'secret').value == b'0'
     assert admin.call('RPUSH', 'jobs', 'secret').value == b'1'
     assert subscriber.call('PING').value.startswith(b'NOAUTH')
     assert waiter.read().value.startswith(b'NOAUTH')
