@@ -32,9 +32,9 @@ static const struct pd_metadata *metadata_of(const struct node *n)
     return node_pd_client_metadata(n->pd_client);
 }
 
-/* Returns true if this node can tell whether the cluster has users. The first user needs TLS on all nodes. An empty list
- * from before the node's start is in doubt, because that user may have been created while the node was down. If no PD
- * leader answers, that list counts for callers with a certificate, as any saved list does, but never for anonymous ones. */
+/* Returns true if this node can tell whether the cluster has users. The first user needs TLS on all nodes. An empty
+ * list from before the node's start is in doubt, because that user may have been created while the node was down. If no
+ * PD leader answers, that list counts for callers with a certificate, but never for anonymous ones. */
 static bool knows_users(const struct node *n, const struct pd_metadata *m, bool is_anonymous)
 {
     return m->users.count > 0 || !config_has_tls(&n->config) ||
@@ -454,7 +454,7 @@ static const struct pd_user *identify(const struct pd_users *users, const struct
 {
     bool is_trusted = c->peer->has_certificate ? c->peer->is_node : c->peer->has_credentials;
     /* Without TLS, anybody could say that it is a store while there were no users. A store or gateway also forwards
-     * requests of its clients. If it runs an earlier version, it does not check their rights, so it gets none itself. */
+     * requests of its clients. An earlier version does not check their rights, so it gets none itself. */
     if (c->store != 0)
         return is_trusted && c->checks_users ? &all_rights : &no_rights;
     if (c->login == 0 && c->peer->is_gateway) /* whatever name its certificate has */
