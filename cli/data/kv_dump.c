@@ -226,7 +226,7 @@ const struct cli_command cli_kv_dump_commands[] = {
           "Writes one line of JSON per key, the raw keys and then the versioned ones, each in key order:\n"
           "  {\"key\":\"azE=\",\"value\":\"djE=\"}                raw, both in base64\n"
           "  {\"key\":\"azE=\",\"value\":\"djE=\",\"version\":3}    versioned\n"
-          "A dump that was loaded into an empty namespace dumps again as the same bytes, except for the versions.\n"
+          "A dump that was loaded into an empty namespace dumps again as the same rows, with new versions.\n"
           "A key that expires has \"expires_ms\", the time since 1970. A key with a lease gets the expiry of its lease.\n"
           "In a namespace with --history all rows are of one moment; in others each page is.\n",
       .examples = "flotilla kv dump > all.jsonl\n"

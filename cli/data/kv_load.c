@@ -833,7 +833,7 @@ const struct cli_command cli_kv_load_commands[] = {
           "A dump has a JSON object per line: \"key\" and \"value\" in base64, or \"key_text\" and \"value_text\" for rows written by hand.\n"
           "Lines with a version create versioned keys, whose versions begin at 1 again; a key that exists is left as it is, and\n"
           "counted. Of several lines with the same raw key the last one wins. A key with \"expires_ms\" expires at that time.\n"
-          "In other files, a repeated header, a row of totals, and a key with two values stop the load.\n"
+          "In other files, a repeated header, a last row of totals, and a key with two values stop the load.\n"
           "\n"
           "While no node answers, or the leader changes, the load retries for a minute (or --timeout). Ctrl-C ends it after the\n"
           "batches that are under way, and prints the command that resumes it.\n",

@@ -139,19 +139,48 @@ const char *import_unit(enum import_format format)
     return format == IMPORT_CSV ? "row" : format == IMPORT_JSON ? "item" : "line";
 }
 
+static void deliver_held(struct import *im)
+{
+    if (im->held.number != 0)
+        im->options.row(im->options.user, im->held.number, buf_bytes(&im->held.key),
+                        buf_bytes(&im->held.value));
+    im->held.number = 0;
+    buf_clear(&im->held.key);
+    buf_clear(&im->held.value);
+}
+
+static void deliver(struct import *im, struct bytes key, struct bytes value, bool has_totals)
+{
+    deliver_held(im);
+    if (has_totals) {
+        im->held.number = im->number;
+        must_append(&im->held.key, key);
+        must_append(&im->held.value, value);
+    } else {
+        im->options.row(im->options.user, im->number, key, value);
+    }
+}
+
+/* The held row is the last of its table, if only the end or an error follows it, such as a footer. */
+static void refuse_held(struct import *im)
+{
+    im->error.err.code = ERR_OK;
+    im->number = im->held.number;
+    import_fail(im, BAD_ROW, "it has the totals of the others; if it is data, give --all-rows");
+}
+
 void import_row(struct import *im, struct import_field key, struct import_field value)
 {
     struct buf key_room = { 0 }, value_room = { 0 };
     key.bytes = decode(im, "key", key, &key_room);
     value.bytes = decode(im, "value", value, &value_room);
-    if (import_totals_row(&im->totals, key.bytes) && !im->options.all_rows)
-        import_fail(im, BAD_ROW, "it has the totals of the others; if it is data, give --all-rows");
+    bool has_totals = import_totals_row(&im->totals, key.bytes) && !im->options.all_rows;
     if (key.bytes.len == 0)
         import_fail(im, BAD_ROW, "the key is empty");
     if (im->seen != NULL && !import_failed(im))
         check_unique(im, key.bytes, value.bytes);
     if (!import_failed(im) && im->number > im->options.skip)
-        im->options.row(im->options.user, im->number, key.bytes, value.bytes);
+        deliver(im, key.bytes, value.bytes, has_totals);
     buf_free(&key_room);
     buf_free(&value_room);
 }
@@ -307,6 +336,8 @@ const struct import_error *import_feed(struct import *im, struct bytes bytes, bo
         else
             import_json_end(im->json);
     }
+    if (im->held.number != 0 && (is_last || import_failed(im)))
+        refuse_held(im);
     if (is_last && !import_failed(im) && im->seen != NULL)
         check_all_unique(im);
     return import_failed(im) ? &im->error : NULL;
@@ -322,6 +353,8 @@ void import_free(struct import *im)
         iconv_close(im->converter);
     import_seen_free(im->seen);
     import_totals_free(&im->totals);
+    buf_free(&im->held.key);
+    buf_free(&im->held.value);
     buf_free(&im->raw);
     free(im);
 }

@@ -20,6 +20,10 @@ struct import {
     struct buf raw;           /* bytes that are not converted yet */
     struct import_seen *seen; /* NULL with `last_wins` */
     struct import_totals totals;
+    struct {
+        uint64_t number; /* 0: there is none */
+        struct buf key, value;
+    } held; /* a row that looks like totals, until another row shows that it is not the last */
     struct import_csv *csv;
     struct import_json *json;
 };

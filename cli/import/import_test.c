@@ -73,6 +73,12 @@ TEST(import_stops_at_a_row_of_totals)
     READS("key,value\na,0.33\nb,0.33\nc,0.33\nSum,1.00", "2:a=0.33|3:b=0.33|4:c=0.33|!5 it has");
     READS("key,value,n\na,x,1\nb,y,2\nTotal,,3\n", "2:a=x|3:b=y|!4 it has the totals");
     READS("[{\"key\":\"a\",\"value\":1},{\"key\":\"Total\",\"value\":1}]", "1:a=1|!2 it has the");
+    READS("key,value\na,1\nTotal,1\nend of the report\n", "2:a=1|!3 it has the totals");
+    READS("key,value\na,1\nTotal,1\nkey,value\nb,2\n", "2:a=1|!3 it has the totals");
+    READS("key,value\na,1\nTotal,1\n", "", .skip = 3);
+    READS("key,value\na,1\nSum,1\nTotal,1\n", "2:a=1|3:Sum=1|!4 it has the totals");
+    READS("key,value,year\nerrors,3,2026\ntotal,90,2026\nz,1,2026\n",
+          "2:errors=3|3:total=90|4:z=1|");
     READS("key,value\na,1\nb,2\nTotal,4\n", "2:a=1|3:b=2|4:Total=4|");
     READS("key,value\na,1\nb,2\nc,3\n", "2:a=1|3:b=2|4:c=3|");
     READS("key,value\na,1\nb,2\nTotal,3\n", "2:a=1|3:b=2|4:Total=3|", .all_rows = true);
