@@ -132,6 +132,35 @@ describe('`flotilla redis import --follow`', function()
     assert.matches('finishing: 1 key left.*a program still writes to it %("a" has changed%)', said)
   end)
 
+  it('fails while the target has keys in a database that is empty in the source', function()
+    for _, is_deleted in ipairs { false, true } do
+      local source, target = pair({ a = '1' }, {})
+      local selected, scan, searches = '0', target.SCAN, 0
+      function source.SELECT() return 'OK' end
+      function target.SELECT(number)
+        if tonumber(number) > 1 then return { error = 'ERR DB index is out of range' } end
+        selected = number
+        return 'OK'
+      end
+      function target.SCAN(cursor, option)
+        if selected == '0' then return scan(cursor) end
+        searches = searches + (option == 'MATCH' and 1 or 0)
+        return { '0', is_deleted and searches > 1 and {} or { 'job' } }
+      end
+      function target.PTTL() return '-1' end
+      local code, said = follow(source, target)
+      assert.matches('database 1 of Flotilla has 1 surplus key, "job"', said)
+      assert.equal(is_deleted and 0 or 1, code)
+    end
+  end)
+
+  it('fails if the target refuses the notifications of the source', function()
+    local source, target = pair({ a = '1' }, {})
+    function source.CONFIG() return { 'notify-keyspace-events', 'KEA' } end
+    function target.CONFIG() return { error = 'NOPERM no' } end
+    assert.equal(1, (follow(source, target)))
+  end)
+
   it('speaks of one surplus key in the singular', function()
     local source, target = pair({ a = '1' }, { a = '1', b = '1' })
     assert.matches('1 surplus key, "b": %-%-mirror deletes it$', (select(2, follow(source, target, nil, { to = 'new:1', verify = true }))))

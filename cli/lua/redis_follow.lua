@@ -267,7 +267,7 @@ local function finish(f)
   end
   cli.sleep(QUIET_MS)
   f.libraries = libraries.copy(run, f.libraries)
-  if run:is_whole() then surplus.warn_of_unchosen(run) end
+  surplus.warn_of_unchosen(run)
   local now = look(f)
   if f.reason then return f.reason end
   if not run:has_changed(before, now) then return nil end

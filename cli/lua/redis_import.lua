@@ -107,11 +107,13 @@ function import.run(given, address)
   local source, info = connect.source()
   local run = runs.new(source, info, target, given)
   if run.state.is_cluster then cli.warn('%s is a node of a Redis Cluster: import each master, with --mirror or --follow', address) end
-  if run.state.problem then run:doubt('problem', '%s %s, so it may lack recent writes', address, run.state.problem) end
+  if run.state.problem and not given.follow then -- which waits for its end
+    run:doubt('problem', '%s %s, so it may lack recent writes', address, run.state.problem)
+  end
 
   local copies = given.mirror or given.follow or not given.verify
   local result = copies and write(run, connect) or {}
-  local is_good = (result.skipped or 0) == 0 and result.quiet ~= false and not (copies and run.is_in_doubt and not given.follow)
+  local is_good = (result.skipped or 0) == 0 and result.quiet ~= false and not (copies and (run.is_in_doubt or run.has_unchosen))
   if run.lacks_library or run.lacks_expiry then
     cli.warn('the copy is incomplete: it lacks %s', run.lacks_library and 'a library of functions' or 'the expiry of fields')
     is_good = false

@@ -36,6 +36,7 @@ local SKEW_MS_MAX = 5000
 ---@field deleted integer
 ---@field libraries integer
 ---@field is_in_doubt? boolean the copy may be wrong, as a warning has said
+---@field has_unchosen? boolean the target had keys in a database that is empty in the source, when that was last checked
 ---@field lacks_library? boolean a server has refused one
 ---@field lacks_expiry? boolean of fields, which a server has refused
 local run = {}
@@ -201,7 +202,7 @@ function run:warn_once(subject, ...)
   cli.warn(...)
 end
 
---- Like warn_once(), for what keeps a single copy from counting as a success. --follow has its own checks.
+--- Like warn_once(), for what keeps the copy from counting as a success.
 ---@param subject string
 function run:doubt(subject, ...)
   self.is_in_doubt = true

@@ -108,11 +108,12 @@ function surplus.warn_of_unchosen(run)
     local found = not is_chosen[number] and surplus.sample(run, { from = number, to = number, skipped = names.new() })
     if found and found.count > 0 then
       count = count + found.count
-      run:doubt('database ' .. number, '%s. The source has no keys in that database, so it is left alone unless you name it: ' ..
+      run:warn_once('database ' .. number, '%s. The source has no keys in that database, so it is left alone unless you name it: ' ..
         '--db %s --mirror', surplus.describe(found), number)
     end
   end
   run.target:ask { 'SELECT', run.databases[1] and run.databases[1].to or '0' }
+  run.has_unchosen = count > 0
   return count
 end
 
