@@ -303,3 +303,11 @@ describe('a procedure that reads a snapshot', function()
     c:close()
   end)
 end)
+
+describe('app:put', function()
+  it('refuses an expiry, which it cannot give', function()
+    local app = app_of ''
+    fails(function() app:put('k', 'v', { ttl_ms = 5000 }) end, 'put takes only a key and a value')
+    assert.is_nil(app:get 'k')
+  end)
+end)

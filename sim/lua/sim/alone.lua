@@ -139,7 +139,7 @@ end
 function alone:_settle() take_effect(self, self.core:call(self.ms, '.tables', msgpack.pack('settle', self.revision), '')) end
 
 function alone:get(key) return self.values[key] end
-function alone:put(key, value) write(self, key, value or error('put: the value is missing', 2)) end
+function alone:_put(key, value) write(self, key, value) end
 function alone:delete(key) write(self, key, nil) end
 
 function alone:keys(prefix)

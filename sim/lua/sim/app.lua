@@ -17,10 +17,10 @@ local tables = require 'flotilla.sim.tables'
 ---@field log string[]     alone: the lines that procedures have logged
 ---@field warnings string[]  likely mistakes of the procedures, each once
 ---@field get fun(self: Sim.App, key: string): string?
----@field put fun(self: Sim.App, key: string, value: string)
 ---@field delete fun(self: Sim.App, key: string)
 ---@field keys fun(self: Sim.App, prefix?: string): table<string, string>
 ---@field timers fun(self: Sim.App): table<string, { procedure: string, at: number }>  alone
+---@field _put fun(self: Sim.App, key: string, value: string)
 ---@field _send fun(self: Sim.App, call: Sim.Call)
 ---@field _load fun(self: Sim.App, files: { name: string, text: string }[]): string?  returns why they are refused
 local app = { timeout = 60 }
@@ -43,6 +43,15 @@ local printed = {} ---@type table<string, boolean>  warnings, of all apps
 ---@field reply string?     of a Redis command of c:load()
 local call = {}
 call.__index = call
+
+---@param key string
+---@param value string
+---@param expiry nil
+function app:put(key, value, expiry)
+  if not value then error('put: the value is missing', 2) end
+  if expiry then error('put takes only a key and a value: for a key that expires, call a procedure that writes it', 2) end
+  self:_put(key, value)
+end
 
 local function results_of(self)
   self.app.scheduler:wait(math.huge, function() return self.ended end)

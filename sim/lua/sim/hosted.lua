@@ -46,7 +46,7 @@ end
 function hosted:_settle() pcall(self.call, self, '.tables', 'settle', self.revision) end
 
 function hosted:get(key) return self.cluster:get(key, self.namespace) end
-function hosted:put(key, value) return self.cluster:put(key, value, self.namespace) end
+function hosted:_put(key, value) return self.cluster:put(key, value, self.namespace) end
 function hosted:delete(key) return self.cluster:delete(key, self.namespace) end
 function hosted:run(seconds) return self.cluster:run(seconds) end
 
