@@ -31,13 +31,12 @@ describe('a scan in the console', function()
     assert.same({ '\255' }, bounds "{ prefix = '\\255' }")
   end)
 
-  it('warns once of a field that it ignores, and returns the rows', function()
+  it('refuses a field that it would ignore', function()
     local run = session(function() return { 'row' } end)
-    local rows, warnings = run "kv.scan { namspace = 'a' } and kv.scan { namspace = 'b' }"
-    assert.same({ 'row' }, rows)
-    assert.equal('warning: kv.scan ignores the field "namspace"; it has only from, limit, namespace, prefix, to\n', warnings)
-    assert.equal('', select(2, run "cas.scan { prefix = 'a', to = false }"))
-    assert.matches('prefix must be a string, not a number', select(2, run 'cas.scan { prefix = 7 }'))
+    assert.has_error(function() run "kv.scan { namspace = 'a' }" end,
+      'kv.scan has no field "namspace", only from, limit, namespace, prefix, to')
+    assert.error_matches(function() run 'cas.scan { prefix = 7 }' end, 'prefix must be a string, not a number')
+    assert.same({ 'row' }, (run "cas.scan { prefix = 'a', to = false }"))
   end)
 end)
 

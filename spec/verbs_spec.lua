@@ -61,4 +61,21 @@ describe('a scan', function()
     assert.same({ limit = 3 }, range)
     assert.error_matches(function() call('kv.scan', { from = 'x' }) end, 'NOT_FOUND: no')
   end)
+
+  it('returns fewer rows than the range has only if its limit asks for that', function()
+    local count
+    local scan = require 'lib.scan'.with_pages(function(_, arguments)
+      local first, rows = tonumber(arguments.from or 1), {}
+      for i = 1, math.min(arguments.limit, 1000, count - first + 1) do rows[i] = first + i - 1 end
+      return { rows = rows, next = first + #rows <= count and tostring(first + #rows) or nil }
+    end)
+    count = 100
+    assert.equal(100, #scan 'kv.scan')
+    count = 1000
+    assert.error_matches(function() scan 'kv.scan' end, 'more than 100 rows')
+    assert.equal(1000, #scan('kv.scan', { limit = 5000 }))
+    count = 1001
+    assert.equal(1000, #scan('kv.scan', { limit = 1000 }))
+    assert.error_matches(function() scan('kv.scan', { limit = 5000 }) end, 'more than 1000 rows')
+  end)
 end)

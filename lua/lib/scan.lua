@@ -28,13 +28,20 @@ function scan.with_pages(call)
     local rows, arguments = {}, {}
     for field, value in pairs(given or {}) do arguments[field] = value end
     apply_prefix(arguments)
-    local limit = type(arguments.limit) == 'number' and math.min(arguments.limit, ROWS_MAX) or ROWS_DEFAULT
+    local asked = type(arguments.limit) == 'number' and arguments.limit
+    local most = asked and ROWS_MAX or ROWS_DEFAULT
+    local limit = math.min(asked or math.huge, most + 1) -- one more shows whether the list would be cut
+    arguments.limit = limit
     repeat
       local ok, page = pcall(call, name, arguments)
       if not ok then error(page, 2) end
       for _, row in ipairs(page.rows) do rows[#rows + 1] = row end
       arguments.from, arguments.limit = page.next, limit - #rows
     until (page.next or '') == '' or arguments.limit < 1
+    if #rows > most then
+      error(('%s: the range has more than %d rows. Give a limit of up to %d, and continue with from; flotilla kv scan returns all rows')
+        :format(name, most, ROWS_MAX), 0)
+    end
     return rows
   end
 end

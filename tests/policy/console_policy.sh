@@ -21,9 +21,8 @@ case_of 'a scan with a prefix'
 run 0 console --eval "kv.scan{ prefix = 'eu/' }"
 says eu/anna
 [[ $out != *us/bob* && -z $err ]] || failed "the scan prints $out $err"
-run 0 console --eval "#kv.scan{ namspace = 'other' }"
-is 2
-errs 'ignores the field "namspace"'
+run 1 console --eval "#kv.scan{ namspace = 'other' }"
+errs 'has no field "namspace"'
 
 case_of 'the view'
 run 0 console --eval view

@@ -31,17 +31,16 @@ return function(node)
     return text
   end
 
-  -- Warns of the fields that a call ignores. An error would stop scripts that have always run.
+  -- A call that ignored a misspelt field would answer about other keys.
   function host.check_fields(call, given, types)
     for name, value in pairs(type(given) == 'table' and given or {}) do
       if not types[name] then
         local names = {}
         for known in pairs(types) do names[#names + 1] = known end
         table.sort(names)
-        host.warn(('warning: %s ignores the field "%s"; it has only %s'):format(
-          call, tostring(name):sub(1, NAME_BYTES_MAX), table.concat(names, ', ')))
+        error(('%s has no field "%s", only %s'):format(call, tostring(name):sub(1, NAME_BYTES_MAX), table.concat(names, ', ')), 0)
       elseif value and type(value) ~= types[name] then
-        host.warn(('warning: %s: %s must be a %s, not a %s'):format(call, name, types[name], type(value)))
+        error(('%s: %s must be a %s, not a %s'):format(call, name, types[name], type(value)), 0)
       end
     end
   end
