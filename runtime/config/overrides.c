@@ -12,7 +12,7 @@
 #include "script/script.h"
 
 #define PREFIX "FLOTILLA_"
-enum { OPTIONS_MAX = 256, NAME_BYTES = 64 };
+enum { OPTIONS_MAX = 256, TYPING_ERRORS_MAX = 2, NAME_BYTES = 64 };
 
 struct option {
     char path[NAME_BYTES];
@@ -139,9 +139,10 @@ static void set(struct overrides *o, const struct option *x, enum source source,
     free(text);
 }
 
-/* Sets the option that `name` stands for. `text` NULL: a flag without a value. Adds a line to `faults` if it cannot. */
+/* Sets the option that `name` stands for. `text` NULL: a flag without a value. Adds a line to `faults` if it cannot,
+ * or to `unknown` if the name is too far from any option's to be a typing error. */
 static void apply(struct overrides *o, enum source source, struct bytes name, const char *text,
-                  struct buf *faults)
+                  struct buf *faults, struct buf *unknown)
 {
     const char *known[OPTIONS_MAX];
     char word[NAME_BYTES], shown[4 * NAME_BYTES];
@@ -160,10 +161,10 @@ static void apply(struct overrides *o, enum source source, struct bytes name, co
     const char *meant = nearest(word, known, o->count);
     quoted_format(shown, sizeof shown, "\"%s%s\"", prefixes[source], word);
     if (meant != NULL)
-        must_printf(faults, "%s is no option; did you mean %s%s?\n", shown, prefixes[source],
-                    meant);
+        must_printf(nearest_distance(word, meant) <= TYPING_ERRORS_MAX ? faults : unknown,
+                    "%s is no option; did you mean %s%s?\n", shown, prefixes[source], meant);
     else
-        must_printf(faults, "%s is no option; flotilla config options lists them\n", shown);
+        must_printf(unknown, "%s is no option; flotilla config options lists them\n", shown);
 }
 
 /* True if a variable, NAME=VALUE without the prefix, has another purpose than an option. */
@@ -207,10 +208,10 @@ void config_overrides_apply(const struct value *schema, const struct config_sour
         const char *variable = *at + strlen(PREFIX);
         struct bytes name = bytes_from(variable, strcspn(variable, "="));
         if (variable[name.len] == '=' && (names_option(o, name) || !is_foreign(variable)))
-            apply(o, VARIABLE, name, variable + name.len + 1, &unknown);
+            apply(o, VARIABLE, name, variable + name.len + 1, &faults, &unknown);
     }
     for (size_t i = 0; i < sources->flag_count; i++)
-        apply(o, FLAG, sources->flags[i].name, sources->flags[i].value, &faults);
+        apply(o, FLAG, sources->flags[i].name, sources->flags[i].value, &faults, &faults);
     /* A node that has missed its cluster.join would found a cluster of its own. */
     const struct value *init = given->kind == VALUE_MAP ? value_get(given, "init") : NULL;
     bool is_strict =

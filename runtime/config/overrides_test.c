@@ -134,6 +134,15 @@ TEST(config_overrides_name_the_source_of_a_mistake)
         "\"--log-levle\" is no option; did you mean --log-level?\n--data-dir: a value is missing\n");
 }
 
+TEST(config_overrides_refuse_a_misspelt_variable)
+{
+    struct loaded l = LOAD("return {}", VARIABLES("FLOTILLA_ROEL=gateway"));
+    CHECK_EQ(l.rc, ERR_INVALID_ARGUMENT);
+    CHECK_STR(l.report, "\"FLOTILLA_ROEL\" is no option; did you mean FLOTILLA_ROLE?\n");
+    l = LOAD("return {}", VARIABLES("FLOTILLA_HOME=/opt", "FLOTILLA_CLUSTER=blue"));
+    CHECK_EQ(l.rc, ERR_OK);
+}
+
 TEST(config_overrides_warn_of_unknown_variables_but_not_of_those_of_clients_and_kubernetes)
 {
     struct loaded l =
