@@ -65,25 +65,26 @@ bool text_parse(struct cli *cli, const char *what, const char *argument, enum cl
 }
 
 /* A key that was copied from a table names another key without --parts, and most commands would just find nothing. */
-static void warn_of_parts(struct cli *cli, const char *what, const char *argument)
+static bool refuse_parts(struct cli *cli, const char *what, const char *argument)
 {
     struct buf key = { 0 };
-    struct err e = { 0 };
-    if (argument[0] == '(' && key_parts_parse(BYTES(argument), &key, &e) == ERR_OK)
-        cli_warn(cli, "%s \"%s\" is taken as text; if you mean these parts, add --parts", what,
-                 argument);
+    bool is_parts = argument[0] == '(' && key_parts_parse(BYTES(argument), &key, NULL) == ERR_OK;
+    if (is_parts)
+        cli_usage(cli,
+                  "%s \"%s\" looks like a composite key: add --parts. If it is text, also write "
+                  "its first parenthesis as \\x28",
+                  what, argument);
     buf_free(&key);
+    return is_parts;
 }
 
 bool text_parse_key(struct cli *cli, const char *what, const char *argument, enum cli_coding coding,
                     struct buf *ret)
 {
     struct err e = { 0 };
-    if (cli_given(cli, "parts") == NULL || argument[0] == '\0') {
-        warn_of_parts(cli, what, argument);
-        return text_parse(cli, what, argument, coding, ret);
-    }
     *ret = (struct buf){ 0 };
+    if (cli_given(cli, "parts") == NULL || argument[0] == '\0')
+        return !refuse_parts(cli, what, argument) && text_parse(cli, what, argument, coding, ret);
     if (key_parts_parse(BYTES(argument), ret, &e) == ERR_OK)
         return true;
     buf_free(ret);

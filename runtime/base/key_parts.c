@@ -230,8 +230,19 @@ static bool parse_part(struct bytes *in, struct buf *out)
     return true;
 }
 
+static bool parse_bytes(struct bytes *in, struct buf *out)
+{
+    while (in->len > 0)
+        if (!parse_byte(in, out))
+            return false;
+    return true;
+}
+
+/* A key that begins with an escaped byte has no parts: that is how text with a parenthesis is shown. */
 static bool parse_key(struct bytes *in, struct buf *out)
 {
+    if (bytes_starts_with(*in, BYTES("\\x")))
+        return parse_bytes(in, out);
     bool is_enclosed = take_word(in, "(");
     do {
         if (!parse_part(in, out))
@@ -239,10 +250,7 @@ static bool parse_key(struct bytes *in, struct buf *out)
     } while (take_word(in, ",") && !bytes_starts_with(*in, BYTES(")")));
     if (!is_enclosed || !take_word(in, ")"))
         return !is_enclosed && in->len == 0;
-    while (in->len > 0)
-        if (!parse_byte(in, out))
-            return false;
-    return true;
+    return parse_bytes(in, out);
 }
 
 err_t key_parts_parse(struct bytes text, struct buf *out, struct err *e)

@@ -33,11 +33,11 @@ run 0 shop kv dump --parts --prefix "('users2')"
 is '{"key":"sHVzZXJzMgABoQEA","value":"b3RoZXI="}'
 run 0 shop watch --parts "('visits')" --mark "$mark" --count 1
 says "('visits', true)"
-run 1 shop kv get "('users', 10)"
+run 2 shop kv get "('users', 10)"
 errs 'add --parts'
-run 0 shop kv scan --prefix "('users')"
+run 2 shop kv scan --prefix "('users')"
 errs 'add --parts'
-run 0 shop kv delete "('users', 10)"
+run 2 shop kv delete "('users', 10)"
 errs 'add --parts'
 run 2 shop kv get --parts '(users, 10)'
 errs 'byte 2 is wrong or missing: write strings in quotes'
@@ -49,7 +49,7 @@ run 0 shop region find --parts "('users', 11)"
 says ":('users', 10)"
 run 0 "$f" region why "$(shop region find --parts "('users', 11)" -o json | sed -n 's/^  "id": \([0-9]*\).*/\1/p')"
 says ":('users', 10)"
-run 0 shop region split "('users', 10)"
+run 0 shop region split --parts "\\x28'users', 10)"
 until_says ":\"('users', 10)\"" "$f" region list
 run 0 "$f" region list -o json
 says ":('users', 10)"
@@ -64,6 +64,6 @@ says ' -1152921504606846976'
 
 case_of 'the web page'
 until_says "\"start\":\"shop:('users', 10)\"" regions "shop:('users', 11)"
-run 0 shop region split '(1)'
+run 0 shop region split --parts '\x281)'
 until_says '"start":"shop:\\x281)"' regions 'shop:\x281)'
 finish
