@@ -319,24 +319,53 @@ static void use_exactly_once(struct cli *cli)
         flotilla_set_exactly_once(cli->db, !is_eventual);
 }
 
+/* In the modes txn and redis, the versioned keys are the raw ones. */
+static int has_two_key_spaces(struct cli *cli, bool *ret, struct flotilla_error *error)
+{
+    bool is_txn = false, is_redis = false;
+    int rc = cli_has_mode(cli, "txn", &is_txn, error);
+    if (rc == FLOTILLA_OK && !is_txn)
+        rc = cli_has_mode(cli, "redis", &is_redis, error);
+    *ret = rc == FLOTILLA_OK && !is_txn && !is_redis;
+    return rc;
+}
+
+/* Fails if a versioned key has the name of the raw key that was deleted. The delete itself has succeeded, so it is no
+ * error if that cannot be told, as for a user who may only write. */
+static int check_none_left(struct cli *cli, const struct buf *key)
+{
+    struct flotilla_value value = { 0 };
+    struct flotilla_error error;
+    char name[120];
+    bool is_left = false;
+    if (flotilla_cas_get(cli->db, cli->ns, to_client(key), &value, &error) == FLOTILLA_OK &&
+        value.found)
+        (void)has_two_key_spaces(cli, &is_left, &error);
+    flotilla_value_free(&value);
+    return !is_left ? CLI_OK
+                    : cli_fail(cli, CLI_NO,
+                               "the versioned key \"%s\" is still there: --cas deletes it, and "
+                               "--raw only the raw key",
+                               printable_key(key, name));
+}
+
 /* Refuses a range that has versioned keys beside the raw ones. Returns the exit code. */
 static int check_only_raw(struct cli *cli, struct flotilla_range range)
 {
     struct flotilla_scan *scan = NULL;
     struct flotilla_error error = { 0 };
     struct flotilla_row row;
-    bool is_txn = false, is_redis = false; /* these modes have one key space */
     range.limit = 1;
     range.keys_only = true;
     bool has_versioned =
         flotilla_cas_scan(cli->db, cli->ns, &range, &scan, &error) == FLOTILLA_OK &&
         flotilla_scan_next(scan, &row, &error);
     flotilla_scan_close(scan);
-    if (has_versioned && cli_has_mode(cli, "txn", &is_txn, &error) == FLOTILLA_OK && !is_txn)
-        (void)cli_has_mode(cli, "redis", &is_redis, &error);
+    if (has_versioned)
+        (void)has_two_key_spaces(cli, &has_versioned, &error);
     if (error.code != FLOTILLA_OK && error.code != FLOTILLA_MODE_MISMATCH)
         return cli_error(cli, &error);
-    if (!has_versioned || is_txn || is_redis)
+    if (!has_versioned)
         return CLI_OK;
     return cli_fail(cli, CLI_FAILED,
                     "the range has versioned keys, so nothing was deleted: --raw --cas deletes "
@@ -421,6 +450,8 @@ static int run_delete(struct cli *cli, int argc, char **argv)
         code = delete_versioned(cli, &args.key, has_expect ? &expected : NULL);
     else if (flotilla_delete(cli->db, cli->ns, to_client(&args.key), &error) != FLOTILLA_OK)
         code = cli_error(cli, &error);
+    else if (cli_given(cli, "raw") == NULL)
+        code = check_none_left(cli, &args.key);
     kv_arguments_free(&args);
     return code;
 }
@@ -630,7 +661,7 @@ static const struct cli_option get_options[] = {
 static const struct cli_option delete_options[] = {
     { "cas", 0, NULL, "delete a versioned key; the delete counts as a version" },
     { "raw", 0, NULL,
-      "delete the raw keys of a range, and leave its versioned keys unless --cas is given too" },
+      "delete only raw keys, and leave versioned ones; for a range, --cas may be given too" },
     { "expect", 0, "N", "with --cas: delete only if the version is N" },
     { "prefix", 0, "PREFIX", "instead of KEY: all keys that begin with this" },
     { "from", 0, "KEY", "instead of KEY: all keys from this one on" },
@@ -717,7 +748,7 @@ const struct cli_command cli_kv_commands[] = {
           "Deleting a raw key that does not exist is no error; for a versioned key it exits with 1. The versions of a deleted\n"
           "key continue when it is created again. A range is deleted in batches, not at once: keys that are written meanwhile\n"
           "may remain. After an error or Ctrl-C, run the command again. A range that has versioned keys needs --raw,\n"
-          "--cas or both.\n",
+          "--cas or both. Without an option, it exits with 1 if a versioned key has the name KEY.\n",
       .examples = "flotilla kv delete k1\n"
                   "flotilla kv delete counter --cas\n"
                   "flotilla kv delete counter --cas --expect 3\n"

@@ -46,6 +46,9 @@ run 0 kv delete --raw --cas --prefix c/ -o raw
 is 2
 run 0 kv delete --cas --prefix a/ -o json
 says '"deleted": 2'
+run 1 kv delete b
+errs 'the versioned key "b" is still there'
+run 0 kv delete --raw b
 run 0 kv scan --cas --reverse --keys-only -o json
 says '"b"'
 run 2 kv delete --prefix ''
