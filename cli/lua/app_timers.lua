@@ -79,8 +79,11 @@ end
 
 ---@param given table
 ---@param filter kv.TimerFilter
+---@return integer? exit_code
 local function list(given, filter)
-  local limit = tonumber(given.limit or LIMIT)
+  local has_next = cli.format == 'json' or cli.format == 'lua'
+  local wants_all = not given.limit and not has_next and cli.default_limit() == '0'
+  local limit = tonumber(given.limit or wants_all and LIMIT_MAX or LIMIT)
   if not limit or limit % 1 ~= 0 or limit < 1 or limit > LIMIT_MAX then
     cli.usage('--limit is a number from 1 to %d; go on with --from, or use --count', LIMIT_MAX)
   end
@@ -88,12 +91,13 @@ local function list(given, filter)
   local jobs = (only_jobs or not filter.from and cli.format ~= 'raw') and read_jobs(given) or {}
   local timers, next_key = {}, nil
   if not only_jobs then timers, next_key = read_timers(filter, limit or LIMIT) end
-  if cli.format == 'json' or cli.format == 'lua' then return cli.show { jobs = jobs, timers = timers, next = next_key } end
+  if has_next then return cli.show { jobs = jobs, timers = timers, next = next_key } end
   show(JOB_COLUMNS, jobs)
   if jobs[1] and timers[1] then cli.print '\n' end
   show(TIMER_COLUMNS, timers)
   if not jobs[1] and not timers[1] and cli.format == 'table' then cli.print(only_jobs and 'no jobs\n' or 'no timers\n') end
   if next_key then cli.note(('more timers follow, from the key %s: use --from, or --count\n'):format(next_key)) end
+  return wants_all and next_key and cli.NO or nil
 end
 
 ---@param filter kv.TimerFilter

@@ -37,6 +37,8 @@ errs 'flotilla user grant web push -n shop'
 case_of 'timers are listed in pages, and counted'
 run 0 anna call -n shop hold 2500
 run 0 timers -o raw
+[ "$(wc -l <<<"$out")" = 2501 ] || failed 'a program does not get all timers'
+run 0 timers -o raw --limit 100
 [ "$(wc -l <<<"$out")" = 100 ] || failed 'not 100 timers'
 errs 'from the key hold/0101'
 run 0 timers --from hold/2500 -o raw

@@ -31,7 +31,7 @@ return {
         { name = 'failing', doc = 'only timers and jobs that fail' },
         { name = 'jobs', doc = 'only jobs' },
         { name = 'job', argument = 'NAME', doc = 'only this job' },
-        { name = 'limit', argument = 'N', doc = 'list so many timers, at most 10000 (default: 100)' },
+        { name = 'limit', argument = 'N', doc = 'list so many timers, at most 10000 (default: 100; raw or piped table: all)' },
         { name = 'count', doc = 'count the timers of each procedure' },
         { name = 'cancel', doc = 'cancel all timers that are selected, or the --job' },
       },
