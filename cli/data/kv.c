@@ -331,13 +331,15 @@ static int has_two_key_spaces(struct cli *cli, bool *ret, struct flotilla_error 
 }
 
 /* Fails if a versioned key has the name of the raw key that was deleted. The delete itself has succeeded, so it is no
- * error if that cannot be told, as for a user who may only write. */
+ * error if that cannot be told, as for a user who may only write, or beyond a quota of requests. */
 static int check_none_left(struct cli *cli, const struct buf *key)
 {
+    enum { CHECK_MS = 2000 };
     struct flotilla_value value = { 0 };
     struct flotilla_error error;
     char name[120];
     bool is_left = false;
+    flotilla_set_timeout(cli->db, CHECK_MS);
     if (flotilla_cas_get(cli->db, cli->ns, to_client(key), &value, &error) == FLOTILLA_OK &&
         value.found)
         (void)has_two_key_spaces(cli, &is_left, &error);
