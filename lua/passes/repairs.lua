@@ -99,6 +99,17 @@ local function repair_unhealthy(round, params, lost)
   end
 end
 
+--- Proposes to replace the replicas that hard rules forbid. Empty regions come first: pushes wait for them, and so do the
+--- writes to a new namespace.
+---@param round kv.Round
+---@param params table
+---@param lost table
+local function repair_misplaced(round, params, lost)
+  local limit, has_rows = MISPLACED_PER_MOVE * params.moves_max, round.view:regions { misplaced = true, larger = 0 } () ~= nil
+  if has_rows then repair_each(round, params, lost, { misplaced = true, smaller = 0, sampled = true, limit = limit }) end
+  repair_each(round, params, lost, { misplaced = true, larger = has_rows and 0 or nil, sampled = true, limit = limit })
+end
+
 --- Names some of the regions that cannot be repaired, because they have lost their majority.
 ---@param round kv.Round
 ---@param params table
@@ -129,9 +140,7 @@ function pass.run(round, params, state)
   if stores.share_machines then
     repair_each(round, params, lost, { crowded = machines.LABEL, lost = stores.lost, sampled = true, limit = params.moves_max })
   end
-  if stores.rules.hard then
-    repair_each(round, params, lost, { misplaced = true, sampled = true, limit = MISPLACED_PER_MOVE * params.moves_max })
-  end
+  if stores.rules.hard then repair_misplaced(round, params, lost) end
   note_beyond_repair(round, params, lost)
 end
 

@@ -72,6 +72,38 @@ describe('a new namespace', function()
     end
   end)
 
+  for _, has_rows in ipairs { false, true } do
+    it('takes no voter from the namespaces in whose region it begins, if they ' .. (has_rows and 'have rows' or 'are empty'), function()
+      c = sim.cluster { stores = { us, eu, par } }
+      c:namespace 'shop'
+      if has_rows then c:put('k', 'v', 'shop') end
+      c:script('rules/all.lua', ('return { %s }'):format(IN_EU))
+      c:run(10)
+      c:namespace 'tenant-a'
+      c:wait(function() return not next(waiting()) end, 60, 'it is admitted')
+      c:put('k', 'v', 'tenant-a')
+      c:run(120)
+      assert.equal('eu', areas 'tenant-a')
+      for _, name in ipairs { 'default', 'shop' } do assert.equal(3, #c:regions(nil, name)[1].peers) end
+    end)
+  end
+
+  it('moves before the rows that a rule moves, also those of the region in which it begins', function()
+    c = sim.cluster { stores = { us, us, us }, params = { repair = { moves_max = 1 } } }
+    for i = 10, 29 do c:put('k' .. i, 'v') end
+    for i = 10, 29 do c:split('k' .. i) end
+    c:admin('policy.pause', { repairs = true })
+    for _, store in ipairs { eu, eu, par } do c:add(store) end
+    c:script('rules/all.lua', ('return { %s }'):format(IN_EU))
+    c:run(10)
+    c:namespace 'tenant-a'
+    c:admin 'policy.resume'
+    c:wait(function() return not next(waiting()) end, 600, 'it is admitted')
+    assert.equal('eu', areas 'tenant-a')
+    assert.is_not.equal('eu', table.concat(c:holders('k29', 'area'), ' '))
+    assert.is_true(c:moves() <= 12, c:moves() .. ' replicas have moved')
+  end)
+
   it('is stuck while a replica has no allowed store; an admission outlasts restarts', function()
     open 'may_hold = function(store) return store.id == 6 end'
     c:namespace 'tenant-a'

@@ -2,6 +2,7 @@
  * zones, break a rule too, but put no row into a wrong place. */
 #include "plan/forbidden.h"
 
+#include "base/must.h"
 #include "pd_int.h"
 
 #define ID(x)      ((unsigned long long)(x))
@@ -81,29 +82,35 @@ static uint64_t added_store(const struct pd *pd, uint64_t region)
     return running != NULL && running->kind == PD_ADD ? running->to : 0;
 }
 
-/* An empty region of a new namespace does without the voters for which there is no allowed store, if a majority of
- * those that it should have is left. Its writes then have as many copies as they would need anyway. */
+/* Returns an end of the searched keys that is inside the region; empty: the region has no other keys. */
+static struct bytes find_inner_end(const struct pd_region_view *r, const struct pd_search *s)
+{
+    if (bytes_compare(r->start_key, s->from) < 0)
+        return s->from;
+    return r->end_unbounded || bytes_compare(s->to, r->end_key) < 0 ? s->to : BYTES("");
+}
+
+/* A new namespace does without the voters for which there is no allowed store, if a majority of those that it should
+ * have is left. Its writes then have as many copies as they would need anyway. */
 static bool may_shrink(const struct pd_rules *t, const struct pd_rule *rule,
                        const struct pd_region_view *r)
 {
     return !r->forced && value_get(rule->fields, "keeps_answers") == NULL &&
-           (!r->measured || r->approx_keys == 0) && 2 * count_allowed(t, r) > r->replicas;
+           2 * count_allowed(t, r) > r->replicas;
 }
 
-static void propose_removal(const struct pd_region_view *r, uint64_t store, struct pd_search *s)
+/* Adds a proposal about a region, unless it has to wait. `key` is for a split. */
+static void propose(const struct pd_region_view *r, struct pd_proposal p, struct bytes key,
+                    struct pd_search *s)
 {
-    if (!r->measured || r->busy || s->count == s->max ||
-        (s->count > 0 && s->removals[s->count - 1].region_id == r->id))
+    if (!r->measured || r->busy || r->straddles || r->from != 0 || r->to != 0 ||
+        s->count == s->max || (s->count > 0 && s->proposals[s->count - 1].region_id == r->id))
         return;
-    s->removals[s->count++] = (struct pd_proposal){
-        .kind = PD_MOVE,
-        .region_id = r->id,
-        .conf_ver = r->conf_ver,
-        .version = r->version,
-        .from_store = store,
-        .forced = true,
-        .reason = "a new namespace leaves a forbidden store, although no other one is allowed"
-    };
+    p.region_id = r->id;
+    p.conf_ver = r->conf_ver;
+    p.version = r->version;
+    must_append(&p.split_key, key);
+    s->proposals[s->count++] = p;
 }
 
 static err_t check_region(struct pd *pd, const struct pd_rule *rule, const struct pd_region *region,
@@ -115,18 +122,36 @@ static err_t check_region(struct pd *pd, const struct pd_rule *rule, const struc
     struct pd_region_view r = pd_view_region(pd, region);
     r.to = added_store(pd, r.id) != 0 ? added_store(pd, r.id) : r.to;
     err_t rc = pd_forbidden_check(t, rule, &r, e);
-    if (rc != ERR_FAILED_PRECONDITION)
-        return rc;
-    if (!s->is_new || !may_shrink(t, rule, &r))
-        return s->ignores_stuck ? ERR_OK : rc;
-    propose_removal(&r, find_store(t, rule, &r), s);
-    return err_set(e, ERR_SERVER_IS_BUSY, "region %llu gives up its replicas on forbidden stores",
-                   ID(r.id));
+    struct bytes key = find_inner_end(&r, s);
+    bool has_rows = r.measured && r.approx_keys > 0;
+    bool shrinks = rc == ERR_FAILED_PRECONDITION && s->is_new && (key.len > 0 || !has_rows) &&
+                   may_shrink(t, rule, &r);
+    /* Other keys keep their voters, even if they have no rows yet. And their rows may take long to move. */
+    if (key.len > 0 && (shrinks || (rc == ERR_SERVER_IS_BUSY && has_rows)))
+        propose(&r,
+                (struct pd_proposal){ .kind = PD_SPLIT,
+                                      .reason = "a new namespace needs a region of its own" },
+                key, s);
+    else if (shrinks)
+        propose(
+            &r,
+            (struct pd_proposal){
+                .kind = PD_MOVE,
+                .from_store = find_store(t, rule, &r),
+                .forced = true,
+                .reason =
+                    "a new namespace leaves a forbidden store, although no other one is allowed" },
+            key, s);
+    if (shrinks)
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "region %llu gives up its replicas on forbidden stores", ID(r.id));
+    return rc == ERR_FAILED_PRECONDITION && s->ignores_stuck ? ERR_OK : rc;
 }
 
-void pd_forbidden_search(struct pd *pd, struct bytes from, struct bytes to, struct pd_search *s)
+void pd_forbidden_search(struct pd *pd, struct pd_search *s)
 {
     const struct pd_rules *t = pd->rules.table;
+    struct bytes from = s->from, to = s->to;
     for (bool is_last = false; !is_last && s->worst.code != ERR_FAILED_PRECONDITION;) {
         const struct pd_region *r = pd_regions_find_by_key(&pd->regions, from);
         is_last = r == NULL || r->view.end_unbounded || bytes_compare(r->view.end_key, to) >= 0;

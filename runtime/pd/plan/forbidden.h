@@ -6,12 +6,12 @@
 struct pd;
 
 struct pd_search {
-    bool is_new;        /* the keys are of a namespace that waits (records/admissions.h) */
-    bool ignores_stuck; /* replicas that cannot move do not count */
-    struct err worst;   /* of the results, which are as of pd_forbidden_check() */
-    struct pd_proposal *removals; /* of replicas that need no replacement; at most `max` */
+    struct bytes from, to; /* the keys */
+    bool is_new;           /* the keys are of a namespace that waits (records/admissions.h) */
+    bool ignores_stuck;    /* replicas that cannot move do not count */
+    struct err worst;      /* of the results, which are as of pd_forbidden_check() */
+    struct pd_proposal *proposals; /* that help a new namespace; at most `max` */
     size_t count, max;
 };
-/* Checks all regions and rules of the keys [from, to). There must be a table of rules. */
-void pd_forbidden_search(struct pd *pd, struct bytes from, struct bytes to,
-                         struct pd_search *search);
+/* Checks all regions and rules of the keys. There must be a table of rules. */
+void pd_forbidden_search(struct pd *pd, struct pd_search *search);

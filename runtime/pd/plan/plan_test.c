@@ -1,6 +1,9 @@
 /* Runs of a policy on the PD leader: its proposals are checked, and directives go on if it is slow, fails or ignores
  * them. */
 #include "base/value.h"
+#include "pd/admissions.h"
+#include "pd/version.h"
+#include "storage/store.h"
 #include "testing/fixture_change.inc"
 
 /* A policy that gives the same answer to every view. */
@@ -250,6 +253,59 @@ TEST(the_learner_of_a_move_does_not_crowd_its_area)
     CHECK_OK(pd_get_view(f->pd, &view, &e), e);
     CHECK(view.regions[0].learners == 1 && !view.regions[0].misplaced);
     fixture_free(f);
+    value_free(tree);
+    buf_free(&row);
+}
+
+static void one_namespace(void *self, void (*each)(void *, const struct storage_namespace *),
+                          void *user)
+{
+    (void)self;
+    each(user, &(struct storage_namespace){ .id = 1 });
+}
+
+static void two_namespaces(void *self, void (*each)(void *, const struct storage_namespace *),
+                           void *user)
+{
+    one_namespace(self, each, user);
+    each(user, &(struct storage_namespace){ .id = 2 });
+}
+
+/* A PD leader of an earlier version leaves the row of admissions as it is, and lets all namespaces take writes. */
+TEST(a_namespace_from_the_term_of_an_earlier_version_does_not_wait)
+{
+    struct buf row = { 0 };
+    struct value *tree;
+    struct err e = { 0 };
+    struct bytes json =
+        BYTES("{\"values\":[],\"rules\":[{\"from\":\"\",\"reasons\":[\"\"],"
+              "\"voter\":\"\\u0001\\u0001\\u0000\",\"learner\":\"\\u0001\\u0001\\u0000\"}]}");
+    CHECK_OK(value_from_json(json, &tree, &e), e);
+    struct value *stores = value_set_list(tree, "stores");
+    for (uint64_t id = 1; id <= 3; id++)
+        value_put_u64(value_add(stores), id);
+    CHECK_EQ(value_pack(tree, &row), ERR_OK);
+    for (int is_final = 0; is_final <= 1; is_final++) {
+        struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 3);
+        struct fixed_policy p = { .answer = { .rules = &row } };
+        const struct pd_admissions *cached = &f->stores[0].metadata.admissions;
+        fixture_stop(f);
+        f->each_namespace = one_namespace;
+        f->min_version = is_final ? PD_VERSION_PLACED : PD_VERSION_PLACED - 1;
+        fixture_start(f);
+        fixture_run(f, 2 * SECOND);
+        pd_set_policy(f->pd, &(struct pd_policy){ give_fixed_plan, &p });
+        CHECK_OK(pd_adopt_rules(f->pd, &e), e);
+        fixture_run(f, 3 * SECOND);
+        CHECK_EQ(cached->newest, 1);
+        fixture_stop(f);
+        f->each_namespace = two_namespaces;
+        fixture_start(f);
+        fixture_run(f, 3 * SECOND);
+        CHECK_EQ(pd_admissions_check(cached, 2, NULL) == ERR_OK, !is_final);
+        CHECK_EQ(pd_admissions_check(cached, 3, NULL), ERR_SERVER_IS_BUSY);
+        fixture_free(f);
+    }
     value_free(tree);
     buf_free(&row);
 }

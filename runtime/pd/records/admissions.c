@@ -54,7 +54,10 @@ static void search_range(struct pd *pd, uint32_t ns, uint32_t about, struct pd_s
     store_u32_be(from + 4, about);
     memcpy(to, from, sizeof to);
     store_u32_be(to + len - 4, (about != 0 ? about : ns) + 1);
-    pd_forbidden_search(pd, bytes_from(from, len), bytes_from(to, len), search);
+    search->from = bytes_from(from, len);
+    search->to = bytes_from(to, len);
+    pd_forbidden_search(pd, search);
+    search->from = search->to = BYTES("");
 }
 
 /* Searches a namespace, and the records of its keys (lua/lib/rules/records.lua). */
@@ -91,7 +94,7 @@ err_t pd_admissions_check_replicas(struct pd *pd, uint32_t ns, struct err *e)
 
 size_t pd_admissions_proposals(struct pd *pd, struct pd_proposal *ret, size_t max)
 {
-    struct pd_search search = { .removals = ret, .max = max };
+    struct pd_search search = { .proposals = ret, .max = max };
     for (size_t i = 0; i < pd->admissions.count && search.count < max; i++)
         search_namespace(pd, pd->admissions.waiting[i].id, &search);
     return search.count;
@@ -192,6 +195,25 @@ void pd_admissions_update(struct pd *pd)
 
 /* ---- The record ---- */
 
+static void note_newest(void *newest, const struct storage_namespace *ns)
+{
+    if (ns->id > *(uint32_t *)newest)
+        *(uint32_t *)newest = ns->id;
+}
+
+/* The last PD leader may have run an earlier program. The namespaces of its term took writes, so they are not new. */
+static void admit_unseen(struct pd *pd)
+{
+    uint32_t newest = pd->admissions.newest;
+    if (newest != 0 && pd->version.saved < PD_VERSION_PLACED)
+        pd->system.each_namespace(pd->system.self, note_newest, &newest);
+    if (newest == pd->admissions.newest)
+        return;
+    pd->admissions.newest = newest;
+    pd->admissions.version = pd->system.stamp(pd->system.self);
+    pd->admissions.unsaved = true;
+}
+
 static bool from_message(const PbAdmissions *m, struct pd_admissions *ret)
 {
     *ret = (struct pd_admissions){ m->version, m->newest,
@@ -243,6 +265,7 @@ static bool admit_all(struct pd_metadata *m)
 const struct pd_record pd_admissions_record = {
     .row = "!pd|admissions",
     SETTING_SAVED,
+    .loaded = admit_unseen,
     .field = PB_STORE_HEARTBEAT_RESPONSE_ADMISSIONS,
     .cursor_field = PB_FOLLOW_CURSOR_ADMISSIONS,
     .send = send_admissions,

@@ -9,7 +9,7 @@
  * 2. The namespaces that exist when the first rule forbids a store are admitted: they may have rows.
  * 3. A namespace that a rule may name also waits for a table that was made for it.
  * 4. Programs before PD_VERSION_PLACED ignore the row and the field, so both are used at every cluster version. While such
- *    a program is the PD leader, nothing waits. */
+ *    a program is the PD leader, nothing waits, and the namespaces of its term do not wait later. */
 #pragma once
 
 #include "base/buf.h"
