@@ -2,6 +2,7 @@
 #include "pd/rules.h"
 
 #include "base/test.h"
+#include "pd_int.h"
 
 /* Reads a table for stores 1 to 4 in the zones a, a, b and c. `rules`: its list of rules, as JSON. */
 static err_t read_table(const char *rules, struct pd_rules **ret)
@@ -116,6 +117,21 @@ TEST(pd_rules_are_not_kept_while_a_forbidden_store_has_the_learner_that_leaves)
     };
     pd_rules_of_region(t, &r);
     CHECK(!pd_rules_are_kept(t, &t->items[0], &r) && pd_rules_are_kept(t, &t->items[1], &r));
+    pd_rules_free(t);
+}
+
+TEST(pd_rules_count_the_target_of_a_move_as_a_store_that_gets_rows)
+{
+    struct pd_rules *t;
+    CHECK_EQ(read_table("{\"from\":\"\",\"reasons\":[\"\"],"
+                        "\"voter\":\"\\u0000\\u0000\\u0000\\u0001\","
+                        "\"learner\":\"\\u0000\\u0000\\u0000\\u0001\"}",
+                        &t),
+             ERR_OK);
+    struct pd_region_view r = region(t, "1000a", "1000b");
+    CHECK_EQ(pd_forbidden_check(t, &t->items[0], &r, NULL), ERR_OK);
+    r.to = 4;
+    CHECK_EQ(pd_forbidden_check(t, &t->items[0], &r, NULL), ERR_SERVER_IS_BUSY);
     pd_rules_free(t);
 }
 

@@ -3,13 +3,13 @@
  *   ids     1 ............ 7      8 ...... newest      newer ones
  *           admitted       waits  admitted             wait: the PD leader has not seen them
  *
- *   PD leader --> row !pd|admissions --heartbeat responses--> every node, and its file STORES --> node/cluster/write_stop.h
+ *   PD leader --> row !pd|admissions --responses--> every node, and its file STORES --> node/cluster/write_stop.h
  *
  * 1. A namespace is admitted once. From then on the table of hard rules keeps it from forbidden stores (plan/rules.h).
  * 2. The namespaces that exist when the first rule forbids a store are admitted: they may have rows.
  * 3. A namespace that a rule may name also waits for a table that was made for it.
- * 4. Programs before PD_VERSION_PLACED ignore the row and the field, so both are used at every cluster version. While such
- *    a program is the PD leader, nothing waits, and the namespaces of its term do not wait later. */
+ * 4. Programs before PD_VERSION_PLACED ignore the row and the field, so both are used at every cluster version. While
+ *    such a program is the PD leader, nothing waits, and the namespaces of its term do not wait later. */
 #pragma once
 
 #include "base/buf.h"
@@ -37,7 +37,8 @@ const struct pd_admissions *pd_admissions_get(const struct pd *pd);
 /* Admits a namespace wherever its replicas are. The change is durable after pd_wait(). */
 void pd_admissions_override(struct pd *pd, uint32_t ns);
 struct pd_proposal;
-/* Writes at most `max` proposals to `ret` that help waiting namespaces, and returns how many. There must be a table of rules. */
+/* Writes at most `max` proposals to `ret` that help waiting namespaces, and returns how many. There must be a
+ * table of rules. */
 size_t pd_admissions_proposals(struct pd *pd, struct pd_proposal *ret, size_t max);
 /* Checks that no forbidden store has or gets a replica of a namespace now, whether it is new or not. Errors as of
  * pd_admissions_check(), with the store and the rule in the text. */
