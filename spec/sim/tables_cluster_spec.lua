@@ -201,8 +201,8 @@ describe('tables on a cluster', function()
   end)
 
   -- Starts six stores without a policy. Region 1 has the states, and is on the stores 1 to 3. Returns an app without indexes.
-  local function start_fixed()
-    c = sim.cluster { stores = 6 }
+  local function start_fixed(lease_reads)
+    c = sim.cluster { stores = 6, lease_reads = lease_reads }
     c:admin('policy.pause', { repairs = true })
     return c:app(revision {})
   end
@@ -270,7 +270,7 @@ describe('tables on a cluster', function()
   end)
 
   it('miss no row of a store that still runs the old revision under its lease', function()
-    local app = start_fixed()
+    local app = start_fixed(--[[ lease_reads ]] true)
     local states = place(keys.encode '.jobs')
     local rows = c:split(keys.encode 'users', 'app').id
     insert(app, 1, 2)
