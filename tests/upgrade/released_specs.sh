@@ -31,13 +31,13 @@ check() {
     passes "$1, $2 scripts, busted ${*:3}" busted "${@:3}"
 }
 
-# check_examples RELEASE PATTERN: runs the specs of the release's examples in these folders, as their users do.
+# check_examples RELEASE PATTERN [SPEC...]: runs the specs of the release's examples in these folders, as their users do.
 check_examples() {
     local spec kind
     unpack "$1" own
     for spec in $(git ls-tree -r -d --name-only "$(commit_of "$1")" examples | grep "^examples/$2/spec$"); do
         [[ $spec == examples/apps/* ]] && kind=app || kind=policy
-        passes "$1, flotilla $kind test ${spec%/spec}" "$FLOTILLA_BUILD/bin/flotilla" $kind test "${spec%/spec}"
+        passes "$1, flotilla $kind test ${spec%/spec}" "$FLOTILLA_BUILD/bin/flotilla" $kind test "${spec%/spec}" -- "${@:3}"
     done
 }
 
@@ -54,8 +54,8 @@ rewritten() {
 }
 
 if [ "${1:-}" = changed ]; then
-    # The first needs a node, and the second the history. The others test a part of the program, and the simulator's model.
-    for spec in $(rewritten 'spec/*_spec.lua' ':!spec/'{client,sim/copies,repository,sim/redis_model}_spec.lua); do
+    # The first needs a node, and the second the history. The others test parts of the program, and the simulator's model.
+    for spec in $(rewritten 'spec/*_spec.lua' ':!spec/'{client,sim/copies,redis_import,repository,sim/redis_model}_spec.lua); do
         case ${spec%/*} in
         spec) check "$last" today "$spec" ;;
         spec/sim) check "$last" today --run=sim "$spec" ;;
@@ -63,7 +63,9 @@ if [ "${1:-}" = changed ]; then
     done
     # The apps are among the quick ones.
     for folder in $(rewritten examples ':!*.md' ':!examples/apps' | cut -d / -f 2 | uniq); do
-        check_examples "$last" "$folder"
+        readarray -t files < <(rewritten "examples/$folder" ':!*.md' | cut -d / -f 3-)
+        for file in "${files[@]}"; do [[ $file == spec/*_spec.lua ]] || files=(); done # any spec may need that file
+        check_examples "$last" "$folder" "${files[@]}"
     done
     exit $failed
 fi
