@@ -147,6 +147,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind upgrades 1 tests/upgrade/gate-upgrade-top.sh
     run_kind upgrades 1 tests/upgrade/gate-upgrade-follow.sh
     run_kind upgrades 1 tests/upgrade/gate-upgrade-standby.sh
+    run_kind upgrades 1 tests/upgrade/gate-upgrade-defaults.sh
     run_kind upgrades 1 tests/upgrade/package-upgrade.sh
     run_kind upgrades 1 tests/upgrade/answers.sh
     run_kind upgrade-kills 2 tests/upgrade/gate-upgrade-killed.sh 2
