@@ -59,8 +59,14 @@ local function app_of(given)
   }
 end
 
---- Fails if a call may still begin with an earlier revision. A store that is behind after the whole wait has lost its
---- lease on that, and then runs what the regions have.
+---@param answer table  of a push or a rollback
+local function note_kept_settings(answer)
+  if not answer.kept_settings then return end
+  cli.note(('kept     %s, as the namespace has stored; specs know only app.settings.lua\n'):format(answer.kept_settings))
+end
+
+--- Fails if a call may still begin with an earlier revision. A store that is behind after the whole wait has no lease
+--- on that, so it runs what the regions have.
 ---@param app kv.Subject
 ---@param number integer
 ---@param nodes kv.Spread
@@ -119,9 +125,7 @@ function changes.push(given, words)
   check_spread(app, history.commit(app, 'app.push', arguments, function(answer)
     see_to_history(app.namespace, answer.needs_history, old.is_new)
     if not asks then announce() end
-    if answer.kept_settings then
-      cli.note(('kept     %s, as the namespace has stored; specs know only app.settings.lua\n'):format(answer.kept_settings))
-    end
+    note_kept_settings(answer)
   end))
   app_tables.check_again(app.namespace, files, old.revision)
 end
@@ -136,6 +140,7 @@ function changes.rollback(given)
   local arguments = { namespace = app.namespace, to = given.to, base = old.revision, message = given.message }
   check_spread(app, history.commit(app, 'app.rollback', arguments, function(answer)
     see_to_history(app.namespace, answer.needs_history)
+    note_kept_settings(answer)
   end))
 end
 

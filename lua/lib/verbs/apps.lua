@@ -48,6 +48,7 @@ local function push(arguments, host)
     stored.source = own and own.text
     arguments.files[i or #arguments.files + 1] = stored
   end
+  arguments.is_restored = false
   return host.call('app.push', arguments)
 end
 

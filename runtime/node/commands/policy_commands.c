@@ -225,12 +225,13 @@ static void app_check_ended(void *user, err_t rc, const char *why)
         save_change(c, rc, why);
 }
 
-/* The verb app.import of a node before cluster version 8 sends only its fixed message. */
-static bool is_restore(const struct value *arguments)
+enum { VERSION_IS_RESTORED = 8 }; /* of the cluster: the verbs send this argument */
+
+/* A node of an earlier release does not say whether it pushes or restores, so its pushes turn no setting on. */
+static bool may_be_restore(struct pd *pd, const struct value *arguments)
 {
-    return value_get_bool(arguments, "is_restored", false) ||
-           bytes_equal(value_get_bytes(arguments, "message", BYTES("")),
-                       BYTES("restored from a backup"));
+    return value_get_bool(arguments, "is_restored",
+                          pd_version_with_gateways(pd) < VERSION_IS_RESTORED);
 }
 
 static void check_app(struct change *c, bool is_push)
@@ -256,7 +257,7 @@ void node_app_change(struct node *n, const struct value *arguments,
     struct change *c = must_calloc(1, sizeof *c);
     uint32_t app = 0;
     *c = (struct change){ .node = n, .request = request, .wait.done = write_ended };
-    c->is_restore = strcmp(action, "push") == 0 && is_restore(arguments);
+    c->is_restore = strcmp(action, "push") == 0 && value_get_bool(arguments, "is_restored", false);
     err_t rc = find_app(n, arguments, &app, &request->error);
     if (rc == ERR_OK && strcmp(action, "push") == 0 && value_get(arguments, "files") == NULL)
         rc = err_set(&request->error, ERR_INVALID_ARGUMENT, "files is missing");
@@ -265,7 +266,7 @@ void node_app_change(struct node *n, const struct value *arguments,
     if (rc != ERR_OK)
         end_change(c, rc);
     else if (value_get(c->draft, "files") != NULL)
-        check_app(c, strcmp(action, "push") == 0 && !c->is_restore);
+        check_app(c, strcmp(action, "push") == 0 && !may_be_restore(n->pd, arguments));
     else
         save_change(c, ERR_OK, "");
 }

@@ -70,21 +70,30 @@ bool script_app_settings_are_lenient(const struct value *files, uint32_t cluster
            !script_app_is_strict(files);
 }
 
-/* Loads the item as an app of one file. NULL is allowed, and leaves `ret` as it is. */
-static err_t read_item(const struct value *item, const struct script_app_limits *limits,
+/* Returns the text of the author's file; NULL: there is none. */
+static const struct value *source_of(const struct value *item)
+{
+    return value_get(item, value_get_bool(item, "is_generated", false) ? "source" : "text");
+}
+
+/* Loads a text as an app of one file, and puts the settings that it names into `ret`. NULL names none. */
+static err_t read_text(const struct value *text, const struct script_app_limits *limits,
                        enum script_app_choice ret[SCRIPT_APP_SETTING_COUNT], struct err *e)
 {
-    if (item == NULL)
+    if (text == NULL)
         return ERR_OK;
-    struct value *list = value_new(VALUE_LIST);
+    struct value *list = value_new(VALUE_LIST), *item = value_add(list);
     struct script_app_files *files = NULL;
     struct script_app *app = NULL;
-    value_put_copy(value_add(list), item);
+    value_put_map(item);
+    value_set_text(item, "name", SCRIPT_APP_SETTINGS);
+    value_put_copy(value_set(item, "text"), text);
     err_t rc = script_app_files_new(list, &files, e);
     if (rc == ERR_OK)
         rc = script_app_open_checked(files, limits, &app, e);
-    if (rc == ERR_OK)
-        memcpy(ret, app->settings, sizeof app->settings);
+    for (size_t i = 0; rc == ERR_OK && i < SCRIPT_APP_SETTING_COUNT; i++)
+        if (app->settings[i] != SCRIPT_APP_UNSET)
+            ret[i] = app->settings[i];
     script_app_close(app);
     script_app_files_release(files);
     value_free(list);
@@ -94,8 +103,7 @@ static err_t read_item(const struct value *item, const struct script_app_limits 
 static void write_item(struct value *files, struct bytes fields, bool is_strict)
 {
     struct value *old = item_in(files), *item = value_new(VALUE_MAP);
-    const struct value *source =
-        value_get(old, value_get_bool(old, "is_generated", false) ? "source" : "text");
+    const struct value *source = source_of(old);
     char *text = must_format("-- The settings that the namespace has stored.\nreturn {\n%.*s}\n",
                              (int)fields.len, fields.len > 0 ? (const char *)fields.data : "");
     value_set_text(item, "name", SCRIPT_APP_SETTINGS);
@@ -117,9 +125,12 @@ err_t script_app_settings_store(struct value *files, const struct script_app_cha
                            stored[SCRIPT_APP_SETTING_COUNT] = { 0 };
     if (files->kind != VALUE_LIST || change->cluster_version < SCRIPT_APP_VERSION_LIBRARY)
         return ERR_OK;
-    err_t rc = read_item(item_in(files), limits, named, e);
+    err_t rc = read_text(source_of(item_in(files)), limits, named, e);
+    /* What an earlier revision or a backup has stored counts only where the namespace has no value now. */
     if (rc == ERR_OK)
-        rc = read_item(item_in(change->before), limits, stored, e);
+        rc = read_text(value_get(item_in(files), "text"), limits, stored, e);
+    if (rc == ERR_OK)
+        rc = read_text(value_get(item_in(change->before), "text"), limits, stored, e);
     if (rc != ERR_OK)
         return rc;
     struct buf fields = { 0 };
