@@ -35,6 +35,6 @@ done
 
 cd "$tmp" || exit 2
 mkdir -p policy/rules
-echo 'return { may_hold = function() return true end }' >policy/rules/any.lua
+echo 'return { may_lead = function() return true end }' >policy/rules/any.lua
 echo 'a long password' >password
 PATH=${f%/*}:$PATH python3 "$root/tests/upgrade/formats.py" "$root/tests/upgrade/formats.txt" "$@"

@@ -21,10 +21,21 @@ static bool forbids(const struct pd_rules *t, const struct pd_rule *rule, enum p
            (column == PD_RULES_ABSENT || rule->answers[duty].data[column] != 0);
 }
 
+/* Returns true if the rule chooses the stores of all replicas, as may_hold does. It may allow all current stores. */
+static bool chooses_stores(const struct pd_rule *rule)
+{
+    return rule->answers[PD_AS_VOTER].len > 0 && rule->answers[PD_AS_LEARNER].len > 0;
+}
+
+/* `store` 0: one that joins later. */
 static err_t name_loosened(const struct pd_rule *rule, uint64_t store, struct err *e)
 {
     struct bytes name = utf8_cut(value_get_bytes(rule->fields, "name", NONE), 100),
                  scope = utf8_cut(value_get_bytes(rule->fields, "scope", NONE), 100);
+    if (store == 0)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "rule %.*s says which new stores may hold its keys (%.*s)", TEXT_OF(name),
+                       TEXT_OF(scope));
     return err_set(e, ERR_FAILED_PRECONDITION, "rule %.*s keeps its keys (%.*s) off store %llu",
                    TEXT_OF(name), TEXT_OF(scope), (unsigned long long)store);
 }
@@ -83,24 +94,42 @@ static const struct bytes *end_of(const struct pd_rules *t, size_t segment)
     return t != NULL && segment + 1 < t->segment_count ? &t->segments[segment + 1].from : NULL;
 }
 
+/* Returns for each segment a rule that chooses its stores, or NULL. The caller frees the array. */
+static const struct pd_rule **list_choosers(const struct pd_rules *t)
+{
+    const struct pd_rule **list = must_calloc(t != NULL ? t->segment_count + 1 : 1, sizeof(void *));
+    for (size_t i = 0; t != NULL && i < t->count; i++) {
+        const struct pd_rule *rule = &t->items[i];
+        for (size_t k = rule->first; chooses_stores(rule) && k < rule->end; k++)
+            list[k] = pd_rules_cover(t, rule, k, k + 1) ? rule : list[k];
+    }
+    return list;
+}
+
 static err_t compare_keys(const struct pd_view *view, const struct pd_rules *old,
                           const struct pd_rules *next, struct err *e)
 {
+    const struct pd_rule **before = list_choosers(old), **after = list_choosers(next);
     struct bytes from = NONE;
+    err_t rc = ERR_OK;
     for (size_t i = 0, k = 0;;) {
         const struct bytes *a = end_of(old, i), *b = end_of(next, k);
         int order = a != NULL && b != NULL ? bytes_compare(*a, *b) : (a == NULL) - (b == NULL);
         const struct bytes *to = order <= 0 ? a : b;
-        err_t rc =
-            has_live_keys(view, from, to)
-                ? compare_segments(view, old, i, next, next != NULL ? &next->segments[k] : NULL, e)
-                : ERR_OK;
+        if (has_live_keys(view, from, to)) {
+            rc = compare_segments(view, old, i, next, next != NULL ? &next->segments[k] : NULL, e);
+            if (rc == ERR_OK && before[i] != NULL && after[k] == NULL)
+                rc = name_loosened(before[i], /* store */ 0, e);
+        }
         if (rc != ERR_OK || to == NULL)
-            return rc;
+            break;
         from = *to;
         i += order <= 0;
         k += order >= 0;
     }
+    free(before);
+    free(after);
+    return rc;
 }
 
 /* ---- Keys of future namespaces: kv.Family in lua/lib/rules/members.lua ---- */
@@ -219,10 +248,12 @@ static err_t compare_future_keys(const struct pd_view *view, const struct pd_rul
     for (const struct pd_store_view *s = view->stores; s < view->stores + view->store_count; s++)
         if (strcmp(s->state, "removed") != 0 && forbids(old, rule, PD_AS_VOTER, s->id))
             open[left++] = s->id;
-    for (size_t k = 0; left > 0 && k < count; k++) {
+    bool is_dropped = chooses_stores(rule);
+    for (size_t k = 0; (left > 0 || is_dropped) && k < count; k++) {
         const struct pd_rule *other = &next->items[(index + k) % count]; /* likely the same rule */
         if (other->answers[PD_AS_VOTER].len == 0 || !has_future_keys_of(view, rule, other))
             continue;
+        is_dropped = is_dropped && !chooses_stores(other);
         for (size_t i = left; i-- > 0;)
             if (is_unsure || pd_rules_column(old, open[i]) == PD_RULES_ABSENT ||
                 (forbids(next, other, PD_AS_VOTER, open[i]) &&
@@ -230,7 +261,7 @@ static err_t compare_future_keys(const struct pd_view *view, const struct pd_rul
                      forbids(old, rule, PD_AS_LEARNER, open[i])))
                 open[i] = open[--left];
     }
-    err_t rc = left > 0 ? name_loosened(rule, open[0], e) : ERR_OK;
+    err_t rc = left > 0 || is_dropped ? name_loosened(rule, left > 0 ? open[0] : 0, e) : ERR_OK;
     free(open);
     return rc;
 }

@@ -1,5 +1,6 @@
 /* Consent to looser hard rules. A table (rules.h) *loosens* the one in force if it lets a store have keys that it
- * must not have now. Tables of the same files and parameters never need consent: they follow the stores' labels.
+ * must not have now, or if keys lose their last may_hold, which also decides about the stores that join later. Tables
+ * of the same files and parameters never need consent: they follow the stores' labels.
  *
  *   push, set, rollback --trial plan--> its table loosens --no consent--> refused
  *                                              '--consent--> the revision has `consent` --.

@@ -234,13 +234,13 @@ TEST(rollbacks_walk_back_to_the_folders_even_if_one_is_broken_by_now)
         CHECK_OK(sim_cluster_write_file(c, node, "/policy/rules/own.lua", BYTES(rule), &e), e);
     }
     change(start(c), "policy.push", FILES(NOT_ON_2 "," FRAGILE("a")));
-    change(c, "policy.push", FILES(""));
+    change(c, "policy.push", "{\"files\":[],\"loosen_rules\":true}");
     check_all(c, 2, "pushed", /* rules */ 0);
     change(c, "policy.rollback", "{}");
     check_all(c, 3, "pushed", /* rules */ 2);
     unsigned broken = leader(c);
     CHECK_OK(sim_cluster_write_file(c, broken, "/policy/rules/own.lua", BYTES("?"), &e), e);
-    change(c, "policy.rollback", "{}");
+    change(c, "policy.rollback", "{\"loosen_rules\":true}");
     check_all(c, 4, "", /* rules */ 1);
     check_node(c, broken, 4, "last good");
     check_node(c, GATEWAY, 4, "/policy");
@@ -262,7 +262,7 @@ TEST(an_automatic_rollback_keeps_the_hard_rules_and_the_replicas_until_a_person_
     CHECK(stats.policy_rolled_back && pd_default_replicas(pd_of(c)) == 5);
     run(c, "policy.set", "{\"name\":\"repair.replicas\"}", "rolled back automatically");
     run(c, "policy.adopt", "{}", "rolled back automatically");
-    change(c, "policy.rollback", "{}");
+    change(c, "policy.rollback", "{\"loosen_rules\":true}");
     check_all(c, 3, "embedded", /* rules */ 0);
     pd_stats(pd_of(c), &stats);
     CHECK(!stats.policy_rolled_back && pd_default_replicas(pd_of(c)) == 3);
@@ -368,7 +368,7 @@ TEST(a_push_needs_consent_only_if_it_allows_data_on_a_further_store)
           true },
         { KEEPS(A ", may_learn = function() return true end", "s.id ~= 2"), true },
         { KEEPS(A ", may_learn = function() return true end, learners = 1", "s.id ~= 2"), true },
-        { "", false },
+        { "", true },
         /* No namespace fits these scopes yet. */
         { KEEPS("scope = { namespace = 't-?', prefix = 'a' }", "s.id ~= 2"), false },
         { KEEPS("scope = { namespace = 't-?', prefixes = { 'a', 'c', 'e' } }", "s.id ~= 2"),
@@ -387,6 +387,13 @@ TEST(a_push_needs_consent_only_if_it_allows_data_on_a_further_store)
         { KEEPS(A, "s.id == 1"), true },
         { NOT_ON_2, true },
         { "", false },
+        /* These forbid none of the current stores. */
+        { KEEPS(A, "s.id < 90"), false },
+        { KEEPS("scope = { from = 'a', to = 'c' }", "s.id < 80"), false },
+        { KEEPS(A, "s.id < 80"), true },
+        { KEEPS(T, "s.id < 80"), true },
+        { KEEPS("scope = { namespace = 't*' }", "s.id < 80"), false },
+        { "", true },
     };
     struct sim_cluster *c = start(new_cluster(9));
     char json[400];
