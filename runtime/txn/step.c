@@ -142,7 +142,7 @@ static bool is_complete(const struct txn_step *step, unsigned count)
     case TXN_LOCK:
         return lock->primary.len > 0 && lock->deadline != 0 && lock->commit == 0;
     case TXN_DECIDE:
-        return count == 1 && (step->outcome != ERR_OK || lock->commit != 0);
+        return count <= 2 && (step->outcome != ERR_OK || lock->commit != 0);
     case TXN_FINISH:
         return lock->commit != 0;
     case TXN_RELEASE:

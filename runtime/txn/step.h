@@ -42,7 +42,8 @@ enum txn_step_kind {
     /* One op: the primary. Gives the result `outcome` with `number`. If that is ERR_OK, marks the lock of
      * `lock.attempt` as committed with the version `lock.commit`, or gets ABORTED if the lock is gone or its deadline
      * has passed. If the client's number has a recorded result, it gets that and changes nothing. In every case
-     * `committed` says whether this attempt must be finished. May be repeated. */
+     * `committed` says whether this attempt must be finished. May be repeated. From cluster version 8 on, a second op
+     * may name a key that must be in the same region. */
     TXN_DECIDE = 5,
     /* Carries out the pending writes of `lock.attempt` with the version `lock.commit`. Skips keys without that lock. */
     TXN_FINISH = 6,

@@ -81,6 +81,12 @@ name_indexes() {
 }
 echo "return function(tx, id, text) require('tables').people:put(tx, { tenant = 'acme', id = id, email = text, phone = text }) end" \
     >"$app/procedures/add.lua"
+# These also count in a key that the rule does not cover: before the row, or after a look at an index.
+echo "return function(tx, text) require('procedures.add')(tx, tostring(tx:add('count', 1)), text) end" >"$app/procedures/count.lua"
+echo "return function(tx, text)
+  require('tables').people.by_text:get(tx, text)
+  require('procedures.count')(tx, text)
+end" >"$app/procedures/find.lua"
 by_email="by_email = { 'tenant', 'email' }" by_phone="by_phone = { 'tenant', 'phone' }"
 
 case_of 'a rule for a tenant must name the indexes of its table'
@@ -113,6 +119,8 @@ name_indexes "{ 'by_email', 'by_phone' }" "{ namespace = 'crm-a', prefix = requi
 run 0 push
 until_does "$f" app push "$app" -n crm-a
 until_does "$f" app indexes -n crm-a
+until_does "$f" call -n crm-a count "$secret-2"
+until_does "$f" call -n crm-a find "$secret-3"
 run 0 grep -rqsaF "$secret" "$tmp/2" "$tmp/3"
 run 1 grep -rqsaF "$secret" "$tmp/1"
 

@@ -75,6 +75,8 @@ struct procedure_alone {
         uint64_t region, term, version; /* of its home, which this store leads; else 0 */
     } epoch;
     bool has_stayed; /* in that region */
+    bool may_have_stand_in;
+    struct buf stand_in; /* as in struct txn_call */
     struct procedure_job job;
     struct region_apps_question revisions;
     struct txn_call commit;
@@ -118,6 +120,7 @@ static void drop_rows(struct procedure_alone *a)
     free(ops->written.ops);
     free(ops->ranges);
     *ops = (struct txn_draft_attempt){ 0 };
+    buf_free(&a->stand_in);
     a->stage.draft = NULL;
     procedure_stage_close(&a->stage);
     procedure_view_close(&a->view);
@@ -288,12 +291,15 @@ static struct procedure_epoch epoch_of(const struct procedure_call *c, struct re
                  : (struct procedure_epoch){ 0 };
 }
 
-/* The batches of another leader, or of the other half of a split, have not held anything back. */
+/* The batches of another leader, or of the other half of a split, have not held anything back. A split may also
+ * have parted the home from its stand-in. */
 static bool may_commit(struct txn_call *commit)
 {
     struct procedure_alone *a = container_of(commit, struct procedure_alone, commit);
     struct procedure_epoch now = epoch_of(a->call, &(struct region_info){ 0 });
-    return !a->is_ordered || !a->has_stayed || memcmp(&now, &a->epoch, sizeof now) == 0;
+    bool needs_epoch =
+        (a->is_ordered && a->has_stayed) || (a->stand_in.len > 0 && commit->ops.written.count > 0);
+    return !needs_epoch || memcmp(&now, &a->epoch, sizeof now) == 0;
 }
 
 static void home_checked(struct region_apps_question *q)
@@ -322,7 +328,12 @@ static void prepare_commit(struct procedure_alone *a)
 {
     struct txn_draft_attempt *ops = &a->commit.ops;
     PbTxnRequest *m = a->commit.message = PB_NEW(&a->memory, TxnRequest);
-    txn_draft_prepare(a->view.draft, a->call->home, ops);
+    const struct procedure_call *c = a->call;
+    uint64_t number = a->stage.limits.now + c->id[0] + c->id[1];
+    if (a->may_have_stand_in && !a->has_stayed &&
+        !txn_make_stand_in(c->home, a->home_range.start, number, &a->stand_in))
+        buf_free(&a->stand_in);
+    txn_draft_prepare(a->view.draft, a->stand_in.len > 0 ? buf_bytes(&a->stand_in) : c->home, ops);
     m->checks = must_have(arena_alloc(&a->memory, ops->range_count * sizeof(void *)));
     for (const struct txn_span *read = ops->ranges; read < ops->ranges + ops->range_count; read++) {
         PbTxnCheck *check = m->checks[m->n_checks++] = PB_NEW(&a->memory, TxnCheck);
@@ -362,6 +373,7 @@ static void commit(struct procedure_alone *a)
         .draft = a->view.draft,
         .message = m,
         .home = c->home,
+        .stand_in = buf_bytes(&a->stand_in),
         .origin = &a->origin,
         .since = c->since,
         .now = a->stage.limits.now,
@@ -702,6 +714,8 @@ static void begin_run(struct procedure_ticket *ticket)
     }
     a->home_range =
         a->epoch.region != 0 ? procedure_range_of(&region, c->ns, &a->memory) : PROCEDURE_NO_KEYS;
+    a->may_have_stand_in = a->epoch.region != 0 &&
+                           node_pd_client_version(c->owner->node->pd_client) >= PD_VERSION_PLACED;
     stage->region = &a->home_range;
     stage->revision.seeks_home = a->view.is_closed;
     stage->libraries.region = a->epoch.region;

@@ -26,6 +26,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/hlc.h"
+#include "base/keys.h"
 #include "base/must.h"
 #include "cluster/routes.h"
 #include "env/marks.h"
@@ -43,7 +44,7 @@ struct attempt {
     struct txn_op_list written;           /* the writes, and the checks of their keys */
     struct txn_op_list pinned, unwritten; /* checks of other keys */
     struct buf keys;                      /* the written keys; empty: nothing is locked */
-    struct buf ranges;                    /* that have them, if they are too many for the primary */
+    struct buf ranges;                    /* that have them, if the primary must not list them */
     const struct txn_entry *checked;      /* of a call: `unwritten` has its checks up to here */
     struct env_timer extension;
     uint64_t version, sum;
@@ -59,7 +60,7 @@ struct attempt {
     bool must_retry;
     err_t failure; /* the final result, if it is not ERR_OK */
     uint64_t failed_index;
-    struct txn_op primary;
+    struct txn_op named[2]; /* by a step that writes no key: the primary, and perhaps the home */
     struct txn_result decision;
     struct buf recorded; /* its `value` */
     struct txn_send send;
@@ -253,9 +254,14 @@ static void decide(struct attempt *a)
                           &(struct txn_result){ outcome, number, .hlc = c->newest });
         return;
     }
-    a->primary.key = a->lock.primary;
+    /* The result must be recorded in the home's region, so a DECIDE of a stand-in names the home too. */
+    bool has_stand_in = call != NULL && call->stand_in.len > 0 && a->keys.len > 0;
+    a->named[0].key = has_stand_in ? call->stand_in : c->request.primary;
+    a->named[1].key = c->request.primary;
     enum txn_step_kind kind = call != NULL && a->keys.len == 0 ? TXN_CALL : TXN_DECIDE;
-    struct txn_send *s = step(a, kind, (struct txn_op_list){ &a->primary, .count = 1 }, decided);
+    struct txn_send *s =
+        step(a, kind, (struct txn_op_list){ a->named, .count = 1 + has_stand_in }, decided);
+    s->in_parts = false;
     if (call != NULL)
         s->step.result = call->result;
     s->step.lock = a->lock;
@@ -439,11 +445,10 @@ static void locked(struct txn_send *s, err_t rc)
     if (a->keys.len > 0 && txn_may_have_snapshots(a->commit->txn, s->ns))
         a->reach = a->commit->newest;
     /* A batch that is not applied yet holds up any step, but not the check of a range. */
-    a->primary.key = a->lock.primary;
+    a->named[0].key = a->commit->request.primary;
     if (a->keys.len == 0 && a->commit->procedure != NULL && a->commit->procedure->is_ordered)
-        txn_send(
-            a->commit->txn,
-            step(a, TXN_COMMIT, (struct txn_op_list){ &a->primary, .count = 1 }, keys_validated));
+        txn_send(a->commit->txn,
+                 step(a, TXN_COMMIT, (struct txn_op_list){ a->named, .count = 1 }, keys_validated));
     else
         validate_keys(a);
 }
@@ -515,7 +520,8 @@ static uint32_t move_primary_first(struct txn_op *ops, uint32_t count, struct by
     return moved;
 }
 
-/* Returns the first part of a key, ('TABLE.INDEX'), if it is an index entry (lua/app/tables.lua); else nothing. */
+/* Returns the first part of a key, ('TABLE.INDEX'), if it is an index entry (lua/app/tables.lua); else nothing. Such a
+ * key has values of its row, which a hard rule may keep from the stores of other keys. So no other lock names it. */
 static struct bytes index_of(struct bytes key)
 {
     const uint8_t *end = key.len > 2 && key.data[0] == 0xb0 ? memchr(key.data, 0, key.len) : NULL;
@@ -526,34 +532,49 @@ static struct bytes index_of(struct bytes key)
     return bytes_from(key.data, is_entry ? len : 0);
 }
 
-/* The key of an index entry has values of its row, and a hard rule may keep these from the stores of a job's record. */
-static bool is_job_with_entries(const struct attempt *a)
+bool txn_make_stand_in(struct bytes home, struct bytes region_start, uint64_t number,
+                       struct buf *ret)
 {
-    if (!bytes_starts_with(a->lock.primary, bytes_from("\xb0.jobs\0\1", 8)))
+    struct bytes index = index_of(home);
+    uint8_t tail[1 + sizeof number] = { 0 };
+    if (index.len == 0)
         return false;
-    for (uint32_t i = 0; i < a->written.count; i++)
-        if (index_of(a->written.ops[i].key).len > 0)
-            return true;
-    return false;
+    store_u64(tail + 1, number);
+    must_append(ret, bytes_compare(region_start, index) > 0 ? region_start : index);
+    must_append(ret, bytes_from(tail, sizeof tail));
+    return ret->len <= KEYS_LEN_MAX && bytes_compare(buf_bytes(ret), home) < 0;
 }
 
-static bool is_in_same_index(struct bytes key, struct bytes before)
+/* Returns the user key of a region's boundary if that lies within the index; else nothing. */
+static struct bytes boundary_within(struct bytes boundary, uint32_t ns, struct bytes index)
 {
-    return index_of(key).len > 0 && bytes_equal(index_of(key), index_of(before));
+    uint32_t id;
+    bool is_within = take_u32_be(&boundary, &id) && id == ns && bytes_starts_with(boundary, index);
+    return is_within ? boundary : BYTES("");
 }
 
-/* Lists the first or the last key of a range. For an entry of an index, that is the start or the end of the index. */
-static void put_bound(struct buf *ranges, struct bytes key, bool is_end)
+/* Lists the first or the last key of a range. An index entry is replaced by a bound of its index or of its region. */
+static void put_bound(struct attempt *a, struct bytes key, bool is_last)
 {
-    struct buf bound = { 0 };
-    must_append(&bound, index_of(key));
-    if (bound.len > 0 && is_end)
-        must_append(&bound, BYTES("\xff"));
-    txn_put_key(ranges, bound.len > 0 ? buf_bytes(&bound) : key);
-    buf_free(&bound);
+    struct bytes index = index_of(key), boundary = { 0 };
+    struct kv_route route;
+    uint8_t bound[KEYS_LEN_MAX];
+    if (index.len > 0 && node_routes_find_row(a->commit->txn->node, a->send.ns, key, &route))
+        boundary = boundary_within(is_last ? route.end : route.start, a->send.ns, index);
+    if (index.len == 0 || !is_last) {
+        txn_put_key(&a->ranges, index.len == 0 ? key : boundary.len > 0 ? boundary : index);
+    } else if (boundary.len == 0) {
+        memcpy(bound, index.data, index.len);
+        bound[index.len] = UINT8_MAX;
+        txn_put_key(&a->ranges, bytes_from(bound, index.len + 1));
+    } else { /* if possible below the next region, which may be out of reach */
+        struct bytes below = keys_before(boundary, bound);
+        below.len = below.len < boundary.len ? below.len : boundary.len;
+        txn_put_key(&a->ranges, bytes_compare(below, key) >= 0 ? below : boundary);
+    }
 }
 
-/* Lists a range for the keys of each region, or of each index. The last one that has room takes all the rest. */
+/* Lists a range for the keys of each region. The last one that has room takes all the rest. */
 static void list_ranges(struct attempt *a)
 {
     const struct txn_op *op = a->written.ops + a->commit->primary_ops,
@@ -565,12 +586,12 @@ static void list_ranges(struct attempt *a)
         bool is_last = a->ranges.len + 2 * KEYS_LEN_MAX > txn_limits_default.part.listed_bytes ||
                        !node_routes_find_row(a->commit->txn->node, ns, op->key, &route) ||
                        route.end.len == 0;
-        put_bound(&a->ranges, op->key, /* is_end */ false);
+        const struct txn_op *first = op;
         do
             op++;
-        while (op < end && (is_last || storage_key_compare(ns, op->key, route.end) < 0 ||
-                            is_in_same_index(op->key, op[-1].key)));
-        put_bound(&a->ranges, op[-1].key, /* is_end */ true);
+        while (op < end && (is_last || storage_key_compare(ns, op->key, route.end) < 0));
+        put_bound(a, first->key, /* is_last */ false);
+        put_bound(a, op[-1].key, /* is_last */ true);
     }
 }
 
@@ -583,12 +604,17 @@ static void pinned(struct txn_send *s, err_t rc)
         return;
     if (a->commit->procedure == NULL)
         txn_ops_sort(a->unwritten.ops, a->unwritten.count);
-    for (uint32_t i = 0; i < written->count; i++)
-        if (written->ops[i].write != 0)
-            txn_put_key(&a->keys, written->ops[i].key);
+    bool has_entries = false;
+    for (const struct txn_op *op = written->ops; op < written->ops + written->count; op++) {
+        if (op->write == 0)
+            continue;
+        txn_put_key(&a->keys, op->key);
+        has_entries |= index_of(op->key).len > 0 && !bytes_equal(op->key, a->lock.primary);
+    }
     if (has_parts(a) && txn_part_count(t, written->ops, written->count) < written->count)
         a->commit->primary_ops = move_primary_first(written->ops, written->count, a->lock.primary);
-    if (has_parts(a) && (a->keys.len > t->limits->part.listed_bytes || is_job_with_entries(a)))
+    if ((has_parts(a) && a->keys.len > t->limits->part.listed_bytes) ||
+        (has_entries && txn_has_parts(t)))
         list_ranges(a);
     if (has_parts(a) && a->keys.len > 0)
         env_timer_start(a->env, &a->extension, t->limits->lock_ms * MS / 4);
@@ -644,6 +670,7 @@ void txn_attempt(struct txn_commit *c)
     if (call != NULL) {
         a->pinned = call->ops.ended;
         a->written = call->ops.written;
+        a->lock.primary = call->stand_in.len > 0 ? call->stand_in : call->home;
     } else {
         divide_ops(a, &c->request);
     }

@@ -16,6 +16,7 @@ struct txn_call {
     const struct txn_draft *draft; /* for its other checks; may be NULL */
     PbTxnRequest *message;         /* has the namespace, the context, and the checks of ranges */
     struct bytes home;
+    struct bytes stand_in;            /* the primary, of txn_make_stand_in(); empty: the home is */
     const struct net_request *origin; /* its deadline, trace and zone count */
     uint64_t since;                   /* as below */
     uint64_t now;                     /* its time */
@@ -37,6 +38,10 @@ struct txn_call {
 };
 void txn_commit_call(struct node_txn *t, struct txn_call *call, uint32_t retention_s);
 void txn_call_checked(struct txn_call *call, bool holds);
+/* All locks name the primary. So if the home is an index entry, this makes a key of its region that has none of its
+ * values. `number` tells calls apart. False: the home needs none. Cluster version 8. */
+MUST_USE bool txn_make_stand_in(struct bytes home, struct bytes region_start, uint64_t number,
+                                struct buf *ret);
 
 struct txn_commit {
     struct node_txn *txn;

@@ -140,8 +140,11 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
     struct txn_row row;
     uint8_t position[KEYS_LEN_MAX];
     char sum[TXN_SUM_ROOM];
-    if (!txn_row_decode(version, stored, &row))
+    struct txn_side side;
+    if (r->passes_locks ? !txn_side_decode(stored, &side) : !txn_row_decode(version, stored, &row))
         return ERR_CORRUPTION;
+    if (r->passes_locks)
+        row = side.row;
     if ((r->scans ? r->scan.applied_hlc : r->get.applied_hlc) < r->reach)
         return cut(r);
     uint64_t changed = row.changed;
@@ -305,7 +308,7 @@ static void start(struct txn_read *r)
                                     .row = take_row,
                                     .user = r,
                                     .done = scanned };
-    r->scan.args.deleted = &r->deleted;
+    r->scan.args.deleted = r->passes_locks ? NULL : &r->deleted;
     r->deleted =
         (struct storage_deleted){ .applied = &r->scan.applied_hlc,
                                   .rows_max = r->txn->limits->read.tombstones,
@@ -320,7 +323,7 @@ static void start(struct txn_read *r)
                                               .end = keys_after(r->args.start, end),
                                               .limit = 1 };
     }
-    r->scan.args.cas = true;
+    r->scan.args.cas = !r->passes_locks;
     r->scan.args.keys_only = false;
     r->scan.args.limit += r->txn->limits->read.tombstones;
     region_scan(regions, &r->scan);

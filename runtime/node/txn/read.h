@@ -20,7 +20,8 @@ struct txn_read {
     bool is_for_mark; /* stuck keys count as locked: a watcher does not get their pending writes */
     bool keeps_overdue; /* overdue values are shown, to a call that decides by its own time */
     bool needs_expiry;  /* a stuck key counts as locked if its pending write has a time to live */
-    bool passes_locks;  /* locked rows are shown as they are */
+    bool
+        passes_locks; /* only side rows are read, which all locked keys have; they are shown as they are */
     /* A coordinator sends many reads together, so a refusal by `region.reads_max` would repeat with each attempt. Such
      * a read waits instead, as for a lock. */
     bool waits_for_room;

@@ -78,6 +78,7 @@ void txn_reply_send(struct node_txn *t, struct txn_send *s)
     s->step.keep.reply_bytes = (uint32_t)reply.len;
     struct parts *p = must_malloc(sizeof *p);
     *p = (struct parts){ .txn = t, .send = *s, .decide = s, .reply = reply };
+    p->send.count = 1;
     p->send.step.kind = TXN_REPLY;
     p->send.step.number = 0;
     p->send.applied = note_part;

@@ -259,11 +259,12 @@ static bool find_route(struct fan_out *fan, uint32_t item, struct kv_route *ret)
     return node_routes_find_row(fan->node, s->ns, s->ops[item].key, ret);
 }
 
-/* The check of a key holds for its write only if both are in one log entry. */
+/* The check of a key holds for its write only if both are in one log entry. A DECIDE is never divided. */
 static bool has_previous_key(struct fan_out *fan, uint32_t item)
 {
     const struct txn_send *s = container_of(fan, struct txn_send, fan);
-    return item > 0 && bytes_equal(s->ops[item].key, s->ops[item - 1].key);
+    return item > 0 &&
+           (s->step.kind == TXN_DECIDE || bytes_equal(s->ops[item].key, s->ops[item - 1].key));
 }
 
 /* Makes the step of a part. It may be invalid if it is made of damaged rows. */

@@ -527,4 +527,115 @@ TEST(keys_that_a_call_cancels_count_as_written)
     end_with("");
 }
 
+/* ---- Index entries, whose keys have values ---- */
+
+#define INDEX             "\xb0t.i"
+#define ENTRY(text)       INDEX "\0\1\xb0" text "\0\1"
+#define WITH_NULS(string) bytes_from(string, sizeof string - 1)
+#define SPLIT_AT(key)     CHECK(replicas_split_at(cluster, WITH_NULS("\0\0\0\2" key)))
+
+static void start_with_index(void)
+{
+    static const char *const files[][2] = {
+        { "procedures/add.lua",
+          "return function(tx, key)\n"
+          "  local count = tx:add(key, 1)\n"
+          "  for _, text in ipairs { 'a secret', 'j secret', 'k', 'p secret', 'z secret' } do\n"
+          "    tx:put(require('flotilla.keys').encode('t.i', text), '')\n"
+          "  end\n"
+          "  return tostring(count)\n"
+          "end" },
+        { "procedures/find.lua", "return function(tx, key)\n"
+                                 "  tx:get(require('flotilla.keys').encode('t.i', 'a secret'))\n"
+                                 "  return tostring(tx:add(key, 1))\n"
+                                 "end" },
+        { "procedures/clear.lua", "return function(tx)\n"
+                                  "  local rows = tx:scan { from = 'm' }\n"
+                                  "  for _, row in ipairs(rows) do tx:delete(row.key) end\n"
+                                  "  return tostring(#rows)\n"
+                                  "end" },
+    };
+    start();
+    push(files, sizeof files / sizeof *files);
+}
+
+static void check_lock_has_no_secret(const char *key)
+{
+    struct buf side = { 0 };
+    struct region_info info;
+    struct err e = { 0 };
+    struct node *leader = sim_cluster_node(cluster, leader_at(key[0], &info));
+    CHECK_OK(storage_get_raw(node_storage(leader), NS, BYTES(key), &side, &e), e);
+    for (size_t i = 0; i < side.len; i++)
+        CHECK(!bytes_starts_with(bytes_from(side.data + i, side.len - i), BYTES("secret")));
+    buf_free(&side);
+}
+
+/* Ends the coordinator before the step in the trap has another effect. Then waits for the sweepers. */
+static void kill_coordinator(char home)
+{
+    struct region_info info;
+    unsigned leader = leader_at(home, &info);
+    for (unsigned i = 0; i < STORES; i++)
+        if (i != leader)
+            sim_cluster_cut_link(cluster, leader, i);
+    fail_step(ERR_UNDETERMINED);
+    sim_cluster_crash(cluster, leader, SIM_CRASH_KILL, SECOND);
+    sim_cluster_restore_links(cluster);
+    sim_cluster_run(cluster, 20 * SECOND);
+}
+
+TEST(primary_lists_no_index_entry_and_sweepers_find_them_all)
+{
+    for (int is_decided = 0; is_decided < 2; is_decided++) {
+        start_with_index();
+        SPLIT_AT(ENTRY("k"));
+        sim_cluster_run(cluster, 3 * SECOND);
+        trap = (struct trap){ .kind = TXN_DECIDE, .key = "c", .after_apply = is_decided };
+        begin(NET_CALL, request("add", "c", 0));
+        check_lock_has_no_secret("c");
+        SPLIT_AT(ENTRY("q"));
+        sim_cluster_run(cluster, SECOND);
+        kill_coordinator('c');
+        CHECK_RESULT(begin(NET_CALL, request("clear", "m", 0)), is_decided ? "5" : "0");
+        end_with(is_decided ? "c=1 " : "");
+    }
+}
+
+/* Returns a call whose home is an index entry, and whose DECIDE is in the trap. */
+static PbCallRequest *begin_at_entry(bool after_apply, struct bytes **response)
+{
+    start_with_index();
+    PbCallRequest *q = request("find", "c", 1);
+    q->key = to_pb(WITH_NULS(ENTRY("a secret")));
+    trap = (struct trap){ TXN_DECIDE, INDEX, .is_prefix = true, .after_apply = after_apply };
+    *response = begin(NET_CALL, q);
+    check_lock_has_no_secret("c");
+    return q;
+}
+
+TEST(no_lock_names_a_home_that_is_an_index_entry)
+{
+    struct bytes *response;
+    PbCallRequest *q = begin_at_entry(/* after_apply */ true, &response);
+    kill_coordinator('m');
+    CHECK_STR(content(), "c=1 ");
+    SPLIT_AT(ENTRY("a"));
+    sim_cluster_run(cluster, 3 * SECOND);
+    CHECK_RESULT(begin(NET_CALL, q), "1");
+    end_with("c=1 ");
+}
+
+TEST(result_is_recorded_at_the_home_if_a_split_parts_that_from_its_stand_in)
+{
+    struct bytes *response;
+    PbCallRequest *q = begin_at_entry(/* after_apply */ false, &response);
+    SPLIT_AT(ENTRY("a"));
+    sim_cluster_run(cluster, SECOND);
+    pass_step();
+    wait_for(response);
+    CHECK_RESULT(begin(NET_CALL, q), "1");
+    end_with("c=1 ");
+}
+
 TEST_MAIN()
