@@ -7,7 +7,7 @@
 struct node;
 
 /* Reads the argument `users`, the JSON that user.export has returned, and appends the users to `ret` as a pd.Users.
- * ERR_INVALID_ARGUMENT: the JSON is malformed, or has users but no administrator; ERR_ALREADY_EXISTS: two users have the
- * same name; ERR_NOT_FOUND: a namespace does not exist. */
+ * ERR_INVALID_ARGUMENT: the JSON is malformed, or has users but no administrator; ERR_ALREADY_EXISTS: two users have
+ * the same name; ERR_NOT_FOUND: a namespace does not exist. */
 MUST_USE err_t node_users_parse(const struct node *n, const struct value *arguments,
                                 struct buf *ret, struct err *e);

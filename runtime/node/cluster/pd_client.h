@@ -55,7 +55,7 @@ MUST_USE err_t node_pd_client_save_stores(struct node_pd_client *a, struct err *
 uint64_t node_pd_client_leader(const struct node_pd_client *a);
 /* Returns true if a heartbeat was answered since the node has started. */
 bool node_pd_client_has_heard(const struct node_pd_client *a);
-/* Returns true until then, but only for a few seconds: a node that reaches no PD leader must do with what it has saved. */
+/* Returns true until then, for at most a few seconds: a node that reaches no PD leader relies on what it has saved. */
 bool node_pd_client_is_starting(const struct node_pd_client *a);
 /* Returns the time in ns since the last successful heartbeat was sent. It grows while the cluster has no quorum or
  * cannot be reached. */

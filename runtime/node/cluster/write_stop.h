@@ -1,4 +1,4 @@
-/* What a store refuses while the cluster's writes are stopped (pd/paused.h), or a new namespace waits (pd/admissions.h).
+/* What a store refuses while all writes are stopped (pd/paused.h), or a new namespace waits (pd/admissions.h).
  *
  *   writes of clients, timers and restores --> the regions' gate (region/gate.h) --> refused
  *   the end of locks, pending eventual writes, the PD's rows, what reads must log --> the log

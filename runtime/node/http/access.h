@@ -67,5 +67,5 @@ void http_access_ask(struct node *n, const struct http_caller *caller, uint16_t 
                      void (*answer)(void *user, struct bytes response), void *user);
 
 /* Checks a request over plain HTTP, which is only for a cluster without users. `is_remote_data`: it is for data, and
- * comes from another machine, so it also needs allow_remote. ERR_SERVER_IS_BUSY: the node does not know the users yet. */
+ * comes from another machine, so it also needs allow_remote. ERR_SERVER_IS_BUSY: the users are not known yet. */
 MUST_USE err_t http_access_check_plain(const struct node *n, bool is_remote_data, struct err *e);
