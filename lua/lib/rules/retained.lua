@@ -35,7 +35,8 @@ end
 ---@param add_records fun(range: kv.Range, scope: table): kv.Range
 local function add_members(row, newer, add_records)
   local family = assert(family_of(row))
-  local range = copies.resolver(newer)({ family = family, namespace = not family.is_cluster and '' or nil } --[[@as kv.Scope]])[1]
+  local scope = { family = family, namespace = not family.is_cluster and '' or nil } ---@type table
+  local range = copies.resolver(newer)(scope)[1]
   local bounds = range and ranges.bounds(range) or {}
   if family.is_cluster then bounds = ranges.minus({ '', ranges.END }, bounds) end
   if not bounds[1] then return end
