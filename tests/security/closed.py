@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
+from typing import Any
 
 sys.path += ['tests/redis', 'tests/conformance']
 from resp import Connection, encode  # noqa: E402
@@ -32,7 +33,7 @@ def port(protocol: str) -> int:
     return int(re.findall(protocol + r' on \S*:(\d+)', (FOLDER / '1.ready').read_text())[0])
 
 
-def find(pattern: str, *files: str) -> list:
+def find(pattern: str, *files: str) -> list[Any]:
     return [found for name in files for path in sorted(Path('runtime').glob(name))
             if not path.stem.endswith('_test') for found in re.findall(pattern, path.read_text())]
 
@@ -165,7 +166,8 @@ def is_refused(name: str, before: list[list[str]]) -> bool:
 def test_redis_commands() -> None:
     names = {reply.value.decode() for reply in redis('anna').call('COMMAND', 'LIST').value}
     names |= set(find(r'OWN\("(.*?)"', 'node/redis/commands.c'))
-    for before in [], [['AUTH', 'anna', 'wrong']]:
+    beginnings: list[list[list[str]]] = [[], [['AUTH', 'anna', 'wrong']]]
+    for before in beginnings:
         answered = {name for name in names if not is_refused(name, before)}
         expect('Redis', answered, OPEN_COMMANDS, len(names), 200)
 

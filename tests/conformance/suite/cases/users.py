@@ -90,7 +90,8 @@ async def rights(s: Stage) -> None:
     logins: dict[str, dict[str, str]] = {
         "anna": {}, "bob": {"FLOTILLA_USER": "bob", "FLOTILLA_PASSWORD": PASSWORD}}
     for user, login in logins.items() if "environment" in clients["bob"].features else ():
-        client, reply = await connect_with(s, cluster, FLOTILLA_CERTS=str(anna), **login)
+        client, reply = await connect_with(s, cluster, PATIENCE_S, FLOTILLA_CERTS=str(anna),
+                                           **login)
         reply.expect("OK")
         expect(f"the key of {user}", await client.get(user), "before")
         (await client.attempt("put", key="other", value="v")).expect("PERMISSION_DENIED")
