@@ -176,6 +176,11 @@ describe('an app without a value for exact_numbers', function()
     end
   end)
 
+  it('pays nothing for the other digits of a value', function()
+    local app = old_app "log('at ' .. x) local value = ('1234567890'):rep(10000) for i = 1, 12 do tx:put('k', value) end"
+    assert.is_true(app:call('p', ID))
+  end)
+
   it('reads a rounded key, and forgets it with the call', function()
     local app = old_app "if type(x) == 'string' then return tx:put(x, 'new') end return tx:get('a/' .. x)"
     app:put('a/4.0001234123412e+15', 'old')

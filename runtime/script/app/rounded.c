@@ -11,6 +11,7 @@
 #include <math.h>
 
 #include "base/must.h"
+#include "base/u64.h"
 
 enum {
     NOTE_COST = 20,       /* instructions */
@@ -46,8 +47,6 @@ static bool is_of_number(uint8_t c)
 /* Digits may stand directly before and after a noted text, so each part that looks like a number is looked up. */
 static bool has_noted_text(lua_State *L, const struct map *texts, struct bytes in, size_t len_min)
 {
-    if (texts->count == 0)
-        return false;
     script_limit_charge_bytes(L, in.len);
     for (size_t at = 0; at < in.len; at++) {
         size_t max = in.len - at < TEXT_LEN_MAX ? in.len - at : TEXT_LEN_MAX;
@@ -62,13 +61,27 @@ static bool has_noted_text(lua_State *L, const struct map *texts, struct bytes i
     return false;
 }
 
+/* Looks only around each "e+", so that the other digits of a long value cost nothing. */
+static bool has_large_text(lua_State *L, const struct map *texts, struct bytes in)
+{
+    enum { AFTER_MAX = sizeof "e+308" - 1, BEFORE_MAX = TEXT_LEN_MAX - AFTER_MAX };
+    script_limit_charge_bytes(L, in.len);
+    for (size_t at = 0; at + 1 < in.len; at++) {
+        if (in.data[at] != 'e' || in.data[at + 1] != '+')
+            continue;
+        size_t from = at - u64_min(at, BEFORE_MAX), to = u64_min(at + AFTER_MAX, in.len);
+        if (has_noted_text(L, texts, bytes_from(in.data + from, to - from), strlen("1e+14")))
+            return true;
+    }
+    return false;
+}
+
 void script_app_refuse_rounded(lua_State *L, struct script_app *app, struct bytes key,
                                struct bytes value)
 {
-    const size_t large_len_min = strlen("1e+14");
-    if (has_noted_text(L, &app->rounded[true], key, large_len_min) ||
-        has_noted_text(L, &app->rounded[true], value, large_len_min) ||
-        has_noted_text(L, &app->rounded[false], key, FRACTION_LEN_MIN))
+    const struct map *large = &app->rounded[true], *fractions = &app->rounded[false];
+    if ((large->count > 0 && (has_large_text(L, large, key) || has_large_text(L, large, value))) ||
+        (fractions->count > 0 && has_noted_text(L, fractions, key, FRACTION_LEN_MIN)))
         script_app_leave(L, app,
                          err_set(&app->error, ERR_CALL_FAILED,
                                  "a number was rounded to 14 digits when it became text, so two "
