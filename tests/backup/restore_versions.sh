@@ -43,12 +43,15 @@ until_does has_reached "$(now)" -e "$second"
 stop follower
 stop standby
 mark=$("$f" kv put -n app config/a mistake --stamp)
+until_does "$f" region split -n untouched z # the restored rows get a region in which nothing else happens
 
 case_of 'a mark from before the restore is refused, and a later one is not'
 run 0 "$f" namespace drop app --yes
 run 0 "$f" restore "$tmp/all" --namespace app
 refuses_mark "$mark"
+read_at=$("$f" console --eval "print(use('app'):transaction(function(tx) tx:get 'none' return tx.reads[1].read_stamp end))")
 later=$("$f" kv put -n app config/a new --stamp)
+run 0 timeout 60 "$f" watch -n app config/ --mark "$read_at" --count 1 && says new
 run 0 "$f" kv put -n app config/a newer
 run 0 timeout 60 "$f" watch -n app config/ --mark "$later" --count 1 && says newer
 

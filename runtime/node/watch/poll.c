@@ -327,8 +327,9 @@ static bool find_region(struct watch_poll *p, struct region_changes *ret)
 static void serve(struct watch_poll *p, bool has_ticked)
 {
     struct region_changes region;
-    if (!find_region(p, &region) || refuse_if_rewound(p, &region) ||
-        !is_current(p, region.applied, has_ticked))
+    /* In this order: after a refusal, the stamps of new reads must be good as marks. */
+    if (!find_region(p, &region) || !is_current(p, region.applied, has_ticked) ||
+        refuse_if_rewound(p, &region))
         return;
     p->region_goes_on = watch_passes(&(struct watch_range){ .end = region.end }, p->range.end);
     if (watch_passes(&p->range, region.end))
