@@ -581,6 +581,8 @@ static bool find_changes(struct backup *b)
 /* Returns what the backup is known to lack, once its rows are read. NULL: nothing. */
 static const char *why_incomplete(const struct backup *b)
 {
+    if (backup_fetch_is_half_restored(b->fetch))
+        return "a restore is still filling one of its namespaces";
     for (size_t i = 0; i < b->begun->n_parts; i++)
         if (b->begun->parts[i]->left_out > 0)
             return "it lacks writes to eventual namespaces";

@@ -3,9 +3,12 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "backup/file.h"
 #include "backup/row.h"
 #include "base/container.h"
+#include "base/mode.h"
 #include "base/must.h"
+#include "base/restore_mark.h"
 #include "client/call.h"
 #include "decode/message.h"
 #include "net/method.h"
@@ -206,4 +209,24 @@ err_t backup_fetch_next(struct backup_fetch *f, struct backup_rows **ret, bool *
 struct backup_confirmed backup_fetch_confirmed(const struct backup_fetch *f)
 {
     return (struct backup_confirmed){ f->count, f->unconfirmed, f->disputed };
+}
+
+static bool exists(const PbBackupBeginResponse *begun, uint32_t id)
+{
+    for (size_t i = 0; i < begun->n_namespaces; i++)
+        if (begun->namespaces[i]->id == id)
+            return mode_parse(backup_namespace_from(begun->namespaces[i]).mode).kind !=
+                   MODE_DROPPED;
+    return false;
+}
+
+bool backup_fetch_is_half_restored(const struct backup_fetch *f)
+{
+    for (size_t i = 0; i < f->begun->n_namespaces; i++) {
+        struct backup_namespace ns = backup_namespace_from(f->begun->namespaces[i]);
+        if (f->begun->namespaces[i]->restoring && exists(f->begun, ns.id) &&
+            exists(f->begun, restore_mark_locked_id(ns.name)))
+            return true;
+    }
+    return false;
 }

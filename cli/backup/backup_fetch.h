@@ -17,7 +17,7 @@ struct backup_rows {
 };
 
 struct backup_fetch;
-/* `begun` is borrowed until the last backup_fetch_next(). */
+/* `begun` is borrowed until the last call before backup_fetch_free(). */
 struct backup_fetch *backup_fetch_new(struct flotilla *db, const PbBackupBeginResponse *begun);
 /* The handle must be closed, or have no pending requests. NULL is allowed. */
 void backup_fetch_free(struct backup_fetch *f);
@@ -33,3 +33,5 @@ struct backup_confirmed {
 };
 /* Call it after the last rows. */
 struct backup_confirmed backup_fetch_confirmed(const struct backup_fetch *f);
+/* Returns true if a restore has locked a namespace (base/restore_mark.h), which so has only a part of its rows. */
+bool backup_fetch_is_half_restored(const struct backup_fetch *f);

@@ -49,6 +49,10 @@ for node in 1 2 3 4; do until_does is_closed kv get k -e "127.0.0.1:${cluster_po
 run 0 is_closed kv scan
 run 0 is_closed kv put k early
 run 0 is_closed kv delete --prefix k
+run 0 "$f" backup init "$tmp/repo" --keys "$tmp/keys"
+run 1 "$f" backup run "$tmp/repo" --key "$tmp/keys/backup.key" && errs 'incomplete: a restore is still filling'
+run 0 "$f" backup list "$tmp/repo" --key "$tmp/keys/backup.key" && says incomplete
+run 1 "$f" backup status
 abandon_lock
 
 case_of 'writes between two attempts stay'

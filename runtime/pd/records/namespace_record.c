@@ -1,6 +1,5 @@
 /* The namespaces as every node caches them. Their rows belong to runtime/storage, and pd_system reads them. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/must.h"
 #include "base/restore_mark.h"
@@ -43,11 +42,8 @@ bool pd_metadata_is_locked(const struct pd_metadata *m, uint32_t id)
 /* Returns the id of the namespace that `ns` is the lock of; 0: it is no lock. */
 static uint32_t id_locked_by(const struct storage_namespace *ns)
 {
-    const char *digits = ns->name + strlen(RESTORE_LOCK_PREFIX);
-    bool is_lock = ns->restoring && !storage_namespace_is_dropped(ns) &&
-                   bytes_starts_with(BYTES(ns->name), BYTES(RESTORE_LOCK_PREFIX)) &&
-                   strlen(digits) == 8 && strspn(digits, "0123456789abcdef") == 8;
-    return is_lock ? (uint32_t)strtoul(digits, NULL, 16) : 0;
+    bool may_be_lock = ns->restoring && !storage_namespace_is_dropped(ns);
+    return may_be_lock ? restore_mark_locked_id(BYTES(ns->name)) : 0;
 }
 
 /* ---- The record ----------------------------------------------------------------------------- */
