@@ -242,6 +242,7 @@ node_kill
 case_of 'a lua_dir whose scripts are of an earlier version'
 cp -r lua "$tmp/lua"
 sed -i "s/'user.export'/'user.other'/; s/'recover.inspect'/'recover.other'/" "$tmp"/lua/admin/{user,recover}.lua
+sed -i "s/name = 'policy.export'/name = 'policy.other'/" "$tmp/lua/admin/policy.lua"
 node_new "$tmp/two" "$storage policy = { lua_dir = '$tmp/lua' }," && node_start || die 'the node did not start'
 run 1 "$f" backup create "$tmp/own"
 errs own.incomplete
@@ -250,6 +251,7 @@ run 3 "$f" recover --lost 2
 errs 'lua_dir has outdated scripts: delete its admin.lua'
 
 case_of 'users cannot be read for a moment'
+cp lua/admin/policy.lua "$tmp/lua/admin/policy.lua"
 sed "s/name = 'user.export',/& run = function() error('UNAVAILABLE: soon', 0) end,/" lua/admin/user.lua >"$tmp/lua/admin/user.lua"
 until_says soon bash -c "'$f' admin user.export 2>&1"
 { sleep 2 && cp lua/admin/user.lua "$tmp/lua/admin/user.lua"; } &
@@ -257,8 +259,11 @@ run 0 "$f" backup create "$tmp/own"
 case $err in *'has no users'*) failed 'an error that has passed has left the users out of the backup' ;; esac
 node_kill
 
-case_of 'a shard function that fails for the key with which a restore marks a namespace'
+case_of 'a backup that lacks its users and policy is not restored unasked'
 node_new "$tmp/picky" "$storage" && node_start || die 'the node did not start'
+until_errs --without-users "$f" restore "$tmp/own.incomplete" && errs 'lacks its policy' && errs --ignore-rules
+
+case_of 'a shard function that fails for the key with which a restore marks a namespace'
 echo "return function(key) if not key:find('^flotilla:') then return key end end" >"$tmp/picky.lua"
 until_does "$f" namespace create accounts --mode hash --shard-by "$tmp/picky.lua"
 until_does "$f" -n accounts kv put alice 5

@@ -42,16 +42,26 @@ push_rule() {
 node_new "$tmp/first" "$small cluster = { labels = 'area=eu,vault=yes' }," || die 'init failed'
 node_start || die 'the node did not start'
 until_does "$f" namespace create orders
-push_rule eu "{ { namespace = 'orders', prefix = 'eu/' }, { namespace = 'default', prefix = 'eu/' }, { namespace = 'tenant-*' } }" \
-    "store.labels.area == 'eu'"
 until_does "$f" kv put -n orders eu/1 "$secret"
 until_does "$f" kv put eu/1 "$secret"
 run 0 "$f" admin backup.restore_event_classes classes=Kg
 run 0 "$f" backup init "$repo" --keys "$tmp/keys"
 start_follower --every 500ms
 until_says 'it goes on' cat "$tmp/follower"
+# Only a change file has this rule.
+push_rule eu "{ { namespace = 'orders', prefix = 'eu/' }, { namespace = 'default', prefix = 'eu/' }, { namespace = 'tenant-*' } }" \
+    "store.labels.area == 'eu'"
+until_does has_reached "$(now)"
+
+case_of 'a rule that is younger than the backup holds for its rows'
+standby_site early us eu
+start_standby
+until_says 'is loaded' cat "$tmp/standby"
+run 0 sed '/is loaded/q' "$tmp/standby" && says 'the policy of the backup is saved'
+is_only_in_europe
 
 case_of 'a cluster whose stores are all forbidden does not become a standby'
+run 0 "$f" backup run "$repo"
 standby_site forbidden us
 run 1 in_standby restore "$repo" --follow && errs 'rule eu forbids store 1' && errs --ignore-rules
 run 0 in_standby namespace list -o raw && out=$(cut -f2 <<<"$out") && is default

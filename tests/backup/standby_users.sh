@@ -53,6 +53,8 @@ case_of 'the standby follows a user who comes after the backup'
 run 0 "$f" user create bob
 run 0 "$f" user grant bob read -n orders
 run 0 "$f" user grant bob write -n '*' --prefix l
+until_does has_reached "$(now)"
+before_removal=$(now)
 run 0 "$f" user remove thief
 run 0 "$f" user create thief
 run 0 "$f" kv put -n orders order/2 coffee
@@ -70,6 +72,23 @@ for name in dropped replaced; do run 0 "$f" namespace drop $name --yes; done
 run 0 "$f" namespace create replaced
 until_does has_reached "$(now)" -e "$second"
 
+case_of 'a new password does not lock out an operator who has logged in with the old one'
+for password in old new; do echo "the $password password" >"$tmp/$password"; done
+mkdir "$tmp/nobody" && cp "$tmp/anna/ca.crt" "$tmp/nobody"
+login=(--certs "$tmp/nobody" --user anna --password-file)
+run 0 "$f" user password anna --file "$tmp/old"
+until_does has_reached "$(now)" -e "$second"
+stop standby
+standby_options=(--follow "${login[@]}" "$tmp/old")
+start_standby
+run 0 "$f" user password anna --file "$tmp/new"
+until_says 'keeps your old password' cat "$tmp/standby"
+run 1 "$f" -e "$second" restore "$repo" --promote "${login[@]}" "$tmp/old" && errs 'use a certificate'
+stop standby
+standby_options=(--follow)
+start_standby
+until_does "$f" -e "$second" user list "${login[@]}" "$tmp/new"
+
 case_of 'it alerts, but stays open to its operator, if the first cluster removes that user'
 run 0 "$f" user create carl
 run 0 "$f" user grant carl admin
@@ -78,7 +97,7 @@ until_says 'lets you in all the same' cat "$tmp/standby"
 run 1 as anna backup status && says 'lets you in'
 stop follower
 stop standby
-rm -r "$repo"
+mv "$repo" "$tmp/moved"
 
 case_of 'that user cannot promote it unasked, and an administrator gets all users and rights'
 run 1 as anna restore "$repo" --promote --as-is && errs 'locked out' && errs --without-users
@@ -89,5 +108,14 @@ run 0 as bob kv get -n orders order/2 && is coffee
 run 3 as bob kv put -n orders order/1 milk && errs 'may not write'
 for user in anna thief; do run '3|4' as $user status && errs revoked; done
 run 0 diff <("$f" namespace list -o raw | cut -f2) <(as carl namespace list -o raw | cut -f2)
+
+case_of 'a restore of an earlier moment has the later revocations too'
+new_second_cluster earlier "$tls"
+run 1 as thief restore "$tmp/moved" --at "$before_removal" && errs 'among the imported revocations'
+sleep 1 # a revocation covers its whole second
+"$f" cert user "$tmp/ca" "$tmp/anna2" --name anna >/dev/null
+run 0 as anna2 restore "$tmp/moved" --at "$before_removal"
+run 0 as anna2 user show thief && says admin
+run '3|4' as thief status && errs revoked
 [ "$failures" = 0 ] || tail -n 30 "$tmp/standby"
 finish

@@ -1,6 +1,8 @@
 -- flotilla restore. cli/backup/restore.c has its options.
 
+local changes = require 'repository.standby.changes'
 local cli = require 'cli'
+local contents = require 'repository.contents'
 local native = require 'repository.native'
 local policy = require 'restore.policy'
 local users = require 'restore.users'
@@ -10,6 +12,31 @@ local OF_STANDBY = { 'follow', 'promote', 'alert-after', 'as-is', 'stopped-at', 
 ---@class restore.Backup a result of native.open_backup()
 ---@field chain any  its files
 ---@field head restore.Head
+
+--- Returns the users at the last moment of a repository, as in the head of a backup.
+---@param given table
+---@return string
+local function read_latest_users(given)
+  local repo = contents.open_to_read(given)
+  local backup = changes.last_backup(repo, {})
+  if not backup then return '' end
+  local at, text = changes.position_of(backup), native.read_head(repo:streams_of(backup)).users
+  changes.skim(repo, at, function(piece)
+    for _, event in ipairs(piece.events) do
+      if event.name == 'users' and event.stamp > u64(at.done) then text = event.text end
+    end
+  end)
+  return text
+end
+
+--- Adds the revocations since an earlier moment to its users. Whoever undoes the work of a stolen certificate must not revive that.
+---@param head restore.Head
+---@param given table
+local function add_later_revocations(head, given)
+  local latest = cli.quietly(read_latest_users, given) or ''
+  if latest == '' then return cli.warn 'the last revocations cannot be read: repeat those that came after this moment' end
+  head.users = users.with_revocations(head.users, latest)
+end
 
 --- Runs --users. It succeeds if the cluster has these users already, as after a restore of all namespaces.
 ---@param head restore.Head
@@ -54,7 +81,6 @@ end
 local function mention_the_rest(head, plan)
   local function mention(format, ...) cli.note('flotilla restore: ' .. format:format(...) .. '\n') end
   local saved, user_count = policy.of_backup(head), #users.parse(head.users)
-  if head.users == '' then mention 'the backup could not save users: if its cluster had any, create them now' end
   if plan.options.without_users and user_count > 0 then mention('the backup also has %d users: run it again with --users', user_count) end
   if (saved.is_pushed or next(saved.params)) and (plan.options.ignore_rules or plan.keeps_policy) then
     mention 'the backup also has a policy: unless you have restored it already, run it again with --policy'
@@ -86,6 +112,7 @@ end
 local function restore(given, backup)
   if given.scripts then return restore_scripts(backup.head, given.scripts) end
   if given.policy then return restore_policy(backup.head, given) end
+  if given.at and not (given.namespace or given['without-users']) then add_later_revocations(backup.head, given) end
   if given.users then return restore_users(backup.head) end
   local plan = require 'restore.steps'(given, backup)
   if given.namespace then return end

@@ -18,9 +18,8 @@ local native = require 'repository.native'
 ---@field client_id string  all three have 16 hexadecimal digits
 ---@field target restore.Target?  whose namespace has the mark; nil: none can
 ---@field text string?            as it was last read
-local mark = { NOT_WHOLE = 'is not whole' }
+local mark = { NOT_WHOLE = 'is not whole', KEY = 'flotilla: this namespace is being restored' } -- BACKUP_MARK
 
-local KEY = 'flotilla: this namespace is being restored' -- BACKUP_MARK
 local ALL_WRITTEN = 'has all rows'
 
 ---@param namespace integer?
@@ -45,7 +44,7 @@ local function is_refused(target, err) return err ~= nil and err.code == 'INVALI
 ---@param target restore.Target
 ---@return boolean
 function mark:read(target)
-  local text, err = open(target.id):get(KEY)
+  local text, err = open(target.id):get(mark.KEY)
   if is_refused(target, err) then return false end
   self.target, self.text = target, client.check(text, err)
   if not self.text then return false end
@@ -60,12 +59,12 @@ end
 function mark:set(state)
   local text = ('%s %s: run flotilla restore with the same backup again (%s %s)'):format(self.backup_id, state, self.restore_id,
     self.client_id)
-  client.check(open(assert(self.target).id):put(KEY, text))
+  client.check(open(assert(self.target).id):put(mark.KEY, text))
 end
 
 ---@param target restore.Target
 function mark.remove(target)
-  local _, err = open(target.id):delete(KEY)
+  local _, err = open(target.id):delete(mark.KEY)
   if err and not is_refused(target, err) then client.fail(err) end
 end
 

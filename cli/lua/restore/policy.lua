@@ -40,6 +40,11 @@ function policy.of_backup(head)
   return { files = revision.files or scripts[1] and scripts, params = revision.params or {}, is_pushed = revision.files ~= nil }
 end
 
+--- Returns true if the backup could not save the scripts that were in force.
+---@param head repository.Head
+---@return boolean
+function policy.is_lacking(head) return head.scripts == '' and not policy.revision_of(head).files end
+
 ---@return restore.Policy
 ---@return integer revision
 function policy.of_cluster()

@@ -19,7 +19,6 @@ local protection = {}
 ---@field is_partial boolean?       of one namespace: the backup's rules are checked, but nothing is taken from it
 ---@field replaces_users boolean?   those of the cluster came from an earlier backup, and give way
 ---@field replaces_policy boolean?  the same for its pushed policy
----@field spares_operator boolean?  the caller stays an administrator with a valid certificate, whatever the backup says
 
 ---@class restore.Plan
 ---@field options restore.Options
@@ -33,18 +32,15 @@ local protection = {}
 
 ---@param plan restore.Plan
 ---@param head repository.Head
----@return string? obstacle
+---@return string? problem
 local function plan_users(plan, head)
   local saved = users.parse(head.users)
-  if not next(saved) then return nil end
+  if not next(saved) then return users.why_unknown(head.users) end
   local present = users.in_cluster(saved)
   plan.keeps_users = present == 'own' and not plan.options.replaces_users
   if plan.keeps_users and not (saved[1] or saved).revoked then return nil end
-  plan.import = { users = saved, only_revoked = plan.keeps_users or nil, replace = present ~= 'none' and not plan.keeps_users or nil,
-    spare_sender = plan.options.spares_operator }
-  local why = users.why_refused(plan.import)
-  return why and ('the users and revocations of the backup come first, but cannot be restored: %s\n'
-    .. 'to do without them, give --without-users'):format(why)
+  plan.import = { users = saved, only_revoked = plan.keeps_users or nil, replace = present ~= 'none' and not plan.keeps_users or nil }
+  return users.why_refused(plan.import) or not plan.keeps_users and users.keep_password(saved) or nil
 end
 
 ---@param plan restore.Plan
@@ -72,7 +68,9 @@ end
 ---@return restore.Plan
 function protection.plan(head, namespaces, options)
   local plan = { options = options }
-  plan.user_obstacle = not (options.without_users or options.is_partial) and plan_users(plan, head) or nil
+  local problem = not (options.without_users or options.is_partial) and plan_users(plan, head) or nil
+  plan.user_obstacle = problem and ('the users and revocations of the backup come first, but cannot be restored: %s\n'
+    .. 'to do without them, give --without-users'):format(problem)
   plan.rule_obstacle = not options.ignore_rules and plan_rules(plan, head, namespaces) or nil
   return plan
 end

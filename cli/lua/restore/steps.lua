@@ -11,6 +11,7 @@ local cli = require 'cli'
 local lock = require 'restore.lock'
 local marks = require 'restore.mark'
 local native = require 'repository.native'
+local policy = require 'restore.policy'
 local protection = require 'restore.protection'
 local stamps = require 'repository.stamps'
 local targets = require 'restore.targets'
@@ -142,6 +143,9 @@ local function plan_protection(r)
     { without_users = given['without-users'] ~= nil, ignore_rules = given['ignore-rules'] ~= nil, is_partial = given.namespace ~= nil })
   local obstacles = { plan.user_obstacle }
   obstacles[#obstacles + 1] = plan.rule_obstacle
+  if not (given.namespace or given['ignore-rules']) and policy.is_lacking(r.backup.head) and not policy.of_cluster().files then
+    obstacles[#obstacles + 1] = 'the backup lacks its policy, which may have had hard rules. Push that first, or give --ignore-rules'
+  end
   if obstacles[1] then cli.fail(cli.NO, 'nothing was restored: %s', table.concat(obstacles, '\n')) end
   return plan
 end
@@ -251,7 +255,7 @@ end
 local function finish(r)
   local ids, renames, filled = {}, {}, {}
   for i, target in ipairs(r.targets) do ids[i] = targets.id_of_rows(target) end
-  if r.default and r.targets[2] then r.mark:set(marks.all_written(ids)) end -- a repeated restore then accepts the final names
+  if r.default then r.mark:set(marks.all_written(ids)) end -- a repeated restore then accepts the final names, and writes no row
   for _, target in ipairs(r.targets) do
     if target ~= r.default and not target.fills then
       -- an earlier attempt with --namespace may have marked any of them
@@ -335,7 +339,8 @@ return function(given, backup)
   local ok, result = pcall(change_cluster, r, plan)
   if not ok then
     if not r.is_replaced then
-      cli.note 'flotilla restore: the restore is not finished: run it again, or abandon it by dropping its namespaces "restoring-..."\n'
+      cli.note(('flotilla restore: the restore is not finished: run it again, or abandon it by dropping its namespaces "restoring-..."%s\n')
+        :format(r.default and (' and deleting the key "%s"'):format(marks.KEY) or ''))
     end
     if not cli.is_interrupted() then cli.quietly(undo_late_steps, r) end
     error(result, 0)

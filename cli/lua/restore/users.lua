@@ -18,6 +18,20 @@ function users.parse(text)
   return type(saved) == 'table' and saved or {}
 end
 
+--- Returns the JSON of a backup's users with the revocations of another backup as well.
+---@param text string
+---@param other string
+---@return string
+function users.with_revocations(text, other)
+  local saved, later = users.parse(text), users.parse(other)
+  local added = (later[1] or later).revoked
+  if text == '' or not added then return text end
+  local common = saved[1] or { revoked = saved.revoked }
+  common.revoked = common.revoked or {}
+  for _, item in ipairs(added) do table.insert(common.revoked, item) end
+  return native.to_json(saved[1] and saved or common)
+end
+
 --- Returns the users with other namespaces in their grants. A grant is left out if `rename` returns nothing.
 ---@param list table
 ---@param rename fun(name: string): string?
@@ -75,6 +89,28 @@ function users.in_cluster(saved)
   end
   for fact, kind in pairs(wanted) do lacks[kind] = lacks[kind] or not present[fact] end
   return (lacks.user or lacks.grant) and 'own' or 'saved', not lacks.user
+end
+
+--- Returns why it is not known who may read the rows; nil if the backup says that, or the cluster has users.
+---@param text string  the JSON of a backup
+---@return string?
+function users.why_unknown(text)
+  return text == '' and not cli.call('user.list')[1] and 'the backup lacks them. Create the users first, or take another backup' or nil
+end
+
+--- Gives the caller, if it has logged in with a password, that password among the saved users too. Returns why that was needed.
+---@param saved table  of users.parse()
+---@return string?
+function users.keep_password(saved)
+  local name = cli.primitive('login').user
+  for _, present in ipairs(name and cli.call 'user.export' or {}) do
+    for _, user in ipairs(present.name == name and saved or {}) do
+      if user.name == name and user.password_hash ~= present.password_hash then
+        user.password_hash = present.password_hash
+        return ('the password with which you ("%s") have logged in is not that of the imported user, so use a certificate'):format(name)
+      end
+    end
+  end
 end
 
 ---@class restore.Import the arguments of user.import

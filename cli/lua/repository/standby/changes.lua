@@ -5,6 +5,7 @@ local catalog = require 'repository.catalog'
 local history = require 'repository.history'
 local native = require 'repository.native'
 local settings = require 'repository.settings'
+local token = require 'repository.standby.token'
 
 local changes = {}
 
@@ -132,6 +133,17 @@ function changes.catch_up(repo, at, write, is_exact, present)
   for _, file in ipairs(files) do
     if file.to > done then return ('the repository lacks the changes after %s'):format(native.print_time(at.done_ms)) end
   end
+end
+
+--- Advances a position over all files that follow it, for a caller that writes no rows.
+---@param repo repository.Contents
+---@param at repository.Position
+---@param look fun(piece: repository.Piece)
+function changes.skim(repo, at, look)
+  changes.catch_up(repo, at, function(piece)
+    look(piece)
+    for _, fields in ipairs { changes.steps_of(at, piece) } do token.merge(at, fields) end
+  end)
 end
 
 return changes

@@ -51,6 +51,7 @@ end
 local function check_early(s, state, stop_ms)
   local all, latest = home.read()
   if state.protected ~= state.done then latest.users = all.users or '' end
+  if latest.users == '' then latest.users = '[]' end -- the rest of the load may bring them
   protection.refuse_early(s, state, latest, replica.new(s.token, state.generation, all).targets)
   if not s.repo or not state.done or ends_at(state, stop_ms) then return end
   local activity = writers.watch(s.repo, state, all, stop_ms)

@@ -5,7 +5,8 @@
 --                                            '------- look ahead <-------'
 --
 -- 1. The home has the *latest* users and policy that the standby has seen. They never go back to those of an older backup.
--- 2. While rows are refused, the standby keeps its data, and reads later files only for their users and policy.
+-- 2. A backup is loaded only under the users and policy of the last change file, which may be much younger.
+-- 3. While rows are refused, the standby keeps its data, and reads later files only for their users and policy.
 
 local changes = require 'repository.standby.changes'
 local cli = require 'cli'
@@ -74,7 +75,7 @@ end
 --- Learns all that the repository has, and writes no rows.
 ---@param s repository.Standby
 ---@param from repository.Position?  nil: the last backup
-local function look_ahead(s, from)
+function protection.look_ahead(s, from)
   s.repo:refresh()
   local backup, at = changes.last_backup(s.repo, s.token.state), s.ahead or from and token.merge({}, from)
   if backup and (not at or u64(backup.stamp) > u64(at.done)) then
@@ -82,11 +83,7 @@ local function look_ahead(s, from)
     at = changes.position_of(backup)
   end
   s.ahead = at
-  if not at then return end
-  changes.catch_up(s.repo, at, function(piece)
-    protection.learn_piece(s, piece)
-    for _, fields in ipairs { changes.steps_of(at, piece) } do token.merge(at, fields) end
-  end)
+  if at then changes.skim(s.repo, at, function(piece) protection.learn_piece(s, piece) end) end
 end
 
 -- ---- Putting them in force ----
@@ -116,7 +113,7 @@ local function push_rules(s, new)
   local state, before = s.token.state, policy_text(s)
   local plan = rules.plan(s, s.home.latest, new.targets)
   if plan.rule_obstacle and s.repo then
-    look_ahead(s, state.phase == 'following' and state or nil)
+    protection.look_ahead(s, state.phase == 'following' and state or nil)
     plan = policy_text(s) ~= before and rules.plan(s, s.home.latest, new.targets) or plan
   end
   if plan.rule_obstacle then
@@ -154,7 +151,7 @@ end
 function protection.resume(s)
   local state, refused = s.token.state, s.refused
   if refused and posix.now() < refused.at + RECHECK_MS then
-    look_ahead(s)
+    protection.look_ahead(s)
     import_users(s, s.replica)
     if policy_text(s) == refused.policy then error(refused) end
   end
@@ -163,7 +160,7 @@ function protection.resume(s)
   if state.protected ~= state.done then
     s.home:set_latest { users = s.home.settings.users }
     if s.repo then
-      look_ahead(s)
+      protection.look_ahead(s)
       s.token:commit { protected = state.done }
     end
   end

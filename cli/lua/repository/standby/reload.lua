@@ -115,6 +115,7 @@ function reload.run(s, backup)
   s.reload = new
   room.check_disks(0)
   if not new.is_loaded then
+    protection.look_ahead(s)
     protection.prepare(s, new.replica, new.replica.targets)
     if not new.replica.is_staged then default.clear(s.token) end
     s.token:commit(nil, math.huge)

@@ -11,6 +11,7 @@ local saved_users = require 'restore.users'
 local users = {}
 
 local IMPORTING = 'importing' -- in place of the digest
+local NOT_IN_FORCE = 'the users of the first cluster are not in force, unless --without-users is what you want: '
 local OWN = 'the standby keeps its own users, and takes only the revocations of the first cluster: --users replaces them'
 
 --- Returns a digest of the cluster's users, without their grants, which change with the namespaces; nil: there are none.
@@ -75,11 +76,14 @@ end
 ---@return boolean? are_missing  the users are not in force
 function users.import(s, text, names)
   local saved, state = saved_users.parse(text), s.token.state
+  local unknown = saved_users.why_unknown(text)
+  if unknown then return NOT_IN_FORCE .. unknown, true end
   if text == '' or not next(saved) and not state.users then return nil end
   local is_own = not may_replace(s, state) and saved_users.in_cluster(saved) == 'own'
   local import = { users = saved, replace = not is_own or nil, only_revoked = is_own or nil, spare_sender = true }
   local refusal = saved_users.why_refused(import)
-  if refusal then return 'the users of the first cluster are not in force, unless --without-users is what you want: ' .. refusal, true end
+  if refusal then return NOT_IN_FORCE .. refusal, true end
+  local old_password = not is_own and saved_users.keep_password(saved)
   if state.phase ~= 'promoting' then withhold_wildcards(saved) end
   s.token:commit(not is_own and { users = IMPORTING } or nil)
   import.standby_owner = s.token.name
@@ -87,6 +91,7 @@ function users.import(s, text, names)
   if not is_own then s.token:commit { users = 'of ' .. (digest() or '') } end
   if is_own and state.users then return 'somebody has changed the users of the standby, so ' .. OWN end
   if is_own and saved[1] then cli.warn(OWN) end
+  if old_password then return old_password .. '. Until then the standby keeps your old password' end
   return result.spared and result.spared .. '. The standby lets you in all the same: run it as an administrator of the first cluster'
 end
 
