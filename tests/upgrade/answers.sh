@@ -4,7 +4,7 @@
 #   tests/upgrade/answers.sh [RELEASED_PROGRAM [PART...]]     default: builds the last release from the history, once; all parts
 #
 # Each run has its own node and folder. The release's run is compared with two others: `today`, and `mixed`, in which the
-# released program talks to today's node.
+# released program talks to today's node. All nodes have leases, because 0.7 previews no cluster without them.
 released=${1:-} parts=("${@:2}")
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
@@ -53,7 +53,7 @@ play() {
     if [ "$part" != folders ]; then
         redis_port=$(free_port) && cluster_ports=("$redis_port") && http_port=$(free_port) || exit 2
         node_new "$tmp" "init = { cluster_id = '00112233445566778899aabbccddeeff' }, redis = { address = '127.0.0.1:$redis_port' },
-            storage = { ballast_bytes = 0, segment_bytes = '4MiB' }," || exit 2
+            storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, region = { lease_reads = true }," || exit 2
         sed -i "/^  http = /s/:0'/:$http_port', data_api = true/" node.lua
         node_start || exit 2
     fi
