@@ -8,6 +8,8 @@ make_packages "$tmp/present"
 repack "$tmp"/present/flotilla_*.deb "$(last_release).0" "$released" "$tmp/packages"
 for i in 1 2 3; do host_new $i; done
 run_guide cluster
+guide_command 1 'flotilla policy new policy'
+guide_command 1 'flotilla policy push policy --no-preview'
 for i in 1 2 3; do cp "$tmp"/present/flotilla_*.deb "$tmp/host$i/root/"; done
 run_guide upgrade
 hosts_end
