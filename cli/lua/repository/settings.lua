@@ -24,6 +24,7 @@ local REDIS_CLUSTER_VERSION = 5 -- as in a backup
 ---@field mode string
 ---@field function string
 ---@field origin string?         of a copy (lib/rules/copies.lua)
+---@field cluster_version integer?  that its rows need; only in a head
 ---@field is_new boolean?        this change has created it
 ---@field is_restoring boolean?
 ---@field app string?            the fields from here on are only in the result of settings.namespaces()

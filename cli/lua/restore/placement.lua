@@ -270,7 +270,7 @@ function placement.wait(ids, ignores_rules, tick)
     if warning then cli.warn('%s', warning) end
     if not what then return end
     if what ~= shown then cli.warn('waiting for %s', what) end
-    if (left or math.huge) < fewest then fewest, since = left, posix.now() end
+    if left and left < fewest then fewest, since = left, posix.now() end
     if posix.now() - since > PATIENCE_MS then
       cli.fail(cli.FAILED, 'waited in vain for %s, and wrote no rows: they could reach stores that a rule forbids. See flotilla policy '
         .. 'rules and flotilla policy decisions', what)

@@ -48,7 +48,7 @@ end
 local function choose_pause(r, target)
   local app = target.source.app ~= '' and cli.json(target.source.app)
   if app and not (type(app) == 'table' and app.files) then cli.fail(cli.NO, 'an app in the backup is damaged') end
-  local still_ms = app and app.still_ms
+  local still_ms = app and app.still_ms or nil ---@type number?
   if r.given.paused and (still_ms or 0) == 0 then still_ms = stamps.ms_of(r.backup.head.stamp) end
   target.still_ms = target.mode.kind == 'txn' and still_ms or nil
 end

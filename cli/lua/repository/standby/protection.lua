@@ -97,7 +97,7 @@ local function policy_text(s) return s.home.latest.policy .. s.home.latest.scrip
 ---@param of repository.Replica
 local function import_users(s, of)
   local parts = { s.home.latest.users }
-  for _, ns in ipairs(of.targets) do parts[#parts + 1] = ns.target end
+  for _, ns in ipairs(of.targets) do parts[#parts + 1] = ns.target and tostring(ns.target) end
   local input = table.concat(parts, ' ')
   if input == s.imported or s.given['without-users'] then return end
   local problem, are_missing = users.import(s, s.home.latest.users, of:temporary_names())

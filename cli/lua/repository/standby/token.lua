@@ -24,7 +24,7 @@ local receipts = require 'repository.receipts'
 ---@field done string?        it has all changes up to here
 ---@field done_ms number?
 ---@field begun string?       and no later ones than this
----@field protected string?   the same as `done`, unless release 0.7 has made the last step, and has passed over the policy
+---@field public protected string?  the same as `done`, unless release 0.7 has made the last step, and has passed over the policy
 ---@field next_ms number?     as in the last file
 ---@field changed string?     the first stamp of the last file that had rows
 

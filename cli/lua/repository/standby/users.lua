@@ -40,7 +40,7 @@ end
 ---@return string?
 function users.find_obstacle(s, state, text)
   local options = { ignore_rules = true, without_users = s.given['without-users'] ~= nil, replaces_users = may_replace(s, state) }
-  return protection.plan({ users = text } --[[@as repository.Head]], {}, options).user_obstacle
+  return protection.plan({ users = text, policy = '', scripts = '', namespaces = {} }, {}, options).user_obstacle
 end
 
 --- Ends the revocations that the first cluster has ended.
