@@ -133,7 +133,9 @@ local function protect(world, first, repository, is_taken_over)
     local has_backup = world:wait(CATCH_UP_MS, function() return world:sleep(5000) or checks.listed(pair)[1] end)
     world:check(has_backup, 'the new cluster makes no backup')
   end
-  if world:chance(0.6) then serve(pair, 'run', first, { action = 'run', key = 'backup.key' }) end
+  if world:chance(0.6) or world.stress == 'backups without receipts' then
+    serve(pair, 'run', first, { action = 'run', key = 'backup.key' })
+  end
   for _ = 1, world:pick { 1, 1, 2 } do serve(pair, 'standby', standby, { action = 'standby', follow = '' }) end
   return pair
 end
@@ -322,6 +324,7 @@ function story.tell(world)
   local first, repository, is_taken_over = cluster.new(world, 'A'), new_repository(world, 'vault'), false
   for name, choices in values.pairs(LIMITS) do world.limits[name] = choices[world:draw(1, 3)] end
   if world.stress == 'small queues' then world.limits.FILE_BYTES, world.limits.QUEUE_BYTES = 100, 300 end
+  if world.stress == 'backups without receipts' then first.version = 6 end
   first:create('orders', 'txn')
   for _ = 1, 2 do
     local pair = protect(world, first, repository, is_taken_over)
