@@ -35,7 +35,8 @@ static void wake(struct pd *pd, const struct pd_store_status *s)
         pd->config.wake(pd->config.user, s->store.id);
 }
 
-static void note(struct pd *pd, uint32_t id)
+/* `used`: the leap must be above this one. */
+static void note(struct pd *pd, uint32_t id, uint32_t used)
 {
     struct pd_rewinds *all = &pd->rewinds;
     uint64_t stamp = pd->system.stamp(pd->system.self);
@@ -45,24 +46,31 @@ static void note(struct pd *pd, uint32_t id)
         all->items = must_realloc(all->items, ++all->count * sizeof *all->items);
         memmove(all->items + at + 1, all->items + at, (all->count - 1 - at) * sizeof *all->items);
     }
-    all->items[at] = (struct pd_rewind){ id, leap > last ? leap : last + 1, stamp };
+    used = last > used ? last : used;
+    all->items[at] = (struct pd_rewind){ id, leap > used ? leap : used + 1, stamp };
     all->version = stamp;
     all->unsaved = true;
 }
 
+/* A dropped namespace may be an earlier restore of the same keys. So its leap counts until the clock has passed it. */
 void pd_rewinds_note_restore(struct pd *pd, struct storage *store, uint32_t id)
 {
     struct pd_rewinds *all = &pd->rewinds;
     size_t kept = 0;
     if (pd_version(pd) < PD_VERSION_REWINDS)
         return;
+    uint32_t now = pd_rewinds_leap_at(pd->system.stamp(pd->system.self)), used = 0;
     for (size_t i = 0; i < all->count; i++) {
-        const struct storage_namespace *ns = storage_namespace_by_id(store, all->items[i].id);
-        if (ns == NULL || !storage_namespace_is_dropped(ns))
-            all->items[kept++] = all->items[i];
+        struct pd_rewind item = all->items[i];
+        const struct storage_namespace *ns = storage_namespace_by_id(store, item.id);
+        bool is_dropped = ns != NULL && storage_namespace_is_dropped(ns);
+        if (is_dropped && item.leap > used)
+            used = item.leap;
+        if (!is_dropped || item.leap >= now)
+            all->items[kept++] = item;
     }
     all->count = kept;
-    note(pd, id);
+    note(pd, id, used);
 }
 
 /* ---- Heartbeats ---- */
@@ -101,7 +109,7 @@ static void note_losses(struct pd *pd, struct pd_store_status *s)
         s != NULL && s->damage.has_kept_files && s->loss_noted_at != s->store.starts;
     if (has_recovered) {
         all->recoveries = pd->rewinding.recoveries;
-        note(pd, PD_REWIND_RECOVERY);
+        note(pd, PD_REWIND_RECOVERY, /* used */ 0);
     }
     if (has_accepted)
         s->loss_noted_at = s->store.starts;

@@ -6,6 +6,7 @@
 #include "base/codec.h"
 #include "base/pb.h"
 #include "base/test.h"
+#include "pd/metadata.h"
 #include "pd/pd.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
@@ -182,6 +183,28 @@ TEST(dropped_namespace_gives_up_its_number_of_replicas)
     drop(c);
     sim_cluster_run(c, 5 * SECOND);
     CHECK(pd_is_leader(pd) && pd_get_replicas(pd, NS) == 0);
+    sim_cluster_free(c);
+}
+
+/* Notes restores of a namespace, and returns the leap of its versions that the node then has. */
+static uint32_t leap_after_restores(struct sim_cluster *c, uint32_t ns, unsigned restores)
+{
+    struct node *n = sim_cluster_node(c, wait_for_leader(c));
+    for (unsigned i = 0; i < restores; i++)
+        pd_rewinds_note_restore(node_pd(n), node_storage(n), ns);
+    sim_cluster_run(c, 3 * SECOND);
+    return pd_rewinds_find(&node_metadata(n)->rewinds, ns).leap;
+}
+
+/* Many restores put the leap ahead of the clock, as a single one does within its second. */
+TEST(restore_leaps_beyond_the_versions_of_a_dropped_namespace)
+{
+    struct sim_cluster *c = start_mode(1, NODES, /* pending_max */ 0, "strong");
+    sim_cluster_run(c, 3 * SECOND);
+    uint32_t used = leap_after_restores(c, NS, 100);
+    CHECK(used != 0);
+    drop(c);
+    CHECK(leap_after_restores(c, /* "default" */ 1, 1) > used);
     sim_cluster_free(c);
 }
 
