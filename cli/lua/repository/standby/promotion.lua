@@ -59,6 +59,8 @@ local function check_early(s, state, stop_ms)
     cli.fail(s.given.force and cli.OK or cli.NO, 'the first cluster is still adding changes of its clients, which this one would lack%s',
       s.given.force and '' or '. Run `flotilla backup stop-writes` there, or stop the programs that use it. To have two clusters '
         .. 'that take writes, as in a drill, give --force')
+  elseif stop_ms then
+    return -- the promotion proves that it has every write up to the stop
   elseif activity then
     cli.warn 'the first cluster is still adding changes, though none is known to be of a client: see that no program uses it'
   elseif now_ms() - state.done_ms < (state.next_ms or 0) then
