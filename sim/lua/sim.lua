@@ -65,8 +65,8 @@ local sim = {}
 
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
   rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string',
-  redis = 'boolean', replay = 'boolean or number', quotas = 'table', separate_namespaces = 'boolean', lease_reads = 'boolean' }
-local ADDED_OPTIONS = { distances = 'string' }
+  redis = 'boolean', replay = 'boolean or number', quotas = 'table', separate_namespaces = 'boolean' }
+local ADDED_OPTIONS = { distances = 'string', lease_reads = 'boolean' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }
 
 local function default_seed()
