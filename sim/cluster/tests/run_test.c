@@ -109,18 +109,19 @@ TEST(run_without_faults_passes_and_is_not_void)
     CHECK_EQ(r.ops.undetermined, 0);
 }
 
-/* A disk that lies about syncs loses acknowledged writes, and the checks detect it. */
+/* A disk that lies about syncs loses acknowledged writes, in about one seed of six, and the checks detect it. */
 TEST(run_detects_lost_acknowledged_writes)
 {
     unsigned failed = 0;
-    for (uint64_t seed = 1; seed <= 6 && failed < 2; seed++) {
+    for (uint64_t seed = 1; seed <= 60 && failed < 4; seed++) {
         struct run_plan plan =
             make_plan(seed, /* nodes */ 1, /* seconds */ 60, "power,blackout,effect,lie");
         struct run_result r;
+        plan.load = "settings"; /* the other side loads would take most of the time */
         run_one(&plan, &silent, &r);
         failed += r.verdict == RUN_FAILED;
     }
-    CHECK(failed >= 2);
+    CHECK_EQ(failed, 4);
 }
 
 /* These seeds pause machines with their clocks. With leases, some fail earlier, on a timestamp that goes back. */
@@ -143,7 +144,8 @@ TEST(run_detects_old_values_of_a_paused_leader_unless_leases_are_off)
 /* Executes a run without the attacks in the list `skip`, and returns its trace. The caller frees it. */
 static char *trace_without(const char *skip)
 {
-    struct run_plan plan = make_plan(6, /* nodes */ 1, /* seconds */ 120, "-pause");
+    /* This seed has no pauses: a long one would displace the next. */
+    struct run_plan plan = make_plan(15, /* nodes */ 1, /* seconds */ 120, "all");
     plan.load = "settings"; /* the other side loads would take most of the time */
     char *trace = NULL;
     size_t len = 0;
