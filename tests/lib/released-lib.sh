@@ -30,7 +30,7 @@ changed() {
     local commit file
     commit=$(commit_of "$last")
     git diff --name-only --no-renames --diff-filter=a "$commit" -- "$@" | while read -r file; do
-        [ -f "$file" ] && cmp -s <(git show "$commit:$file" | essence "$file") <(essence "$file" <"$file") || echo "$file"
+        [ -f "$file" ] && cmp -s <(git show "$commit:$file" | essence "$file") <(essence "$file" <"$PWD/$file") || echo "$file"
     done
 }
 

@@ -40,7 +40,8 @@ local function learn(s, texts, stamp)
   local latest = s.home.latest
   if texts.users and latest.users ~= '' and not s.given['without-users'] then users.follow_unrevoked(latest.users, texts.users) end
   if texts.scripts then
-    local is_pushed, files = policy.of_backup { policy = texts.policy or latest.policy, scripts = '' }.is_pushed, {}
+    local head = { policy = texts.policy or latest.policy, scripts = '' } ---@type table
+    local is_pushed, files = policy.of_backup(head).is_pushed, {}
     for _, file in ipairs(not is_pushed and cli.json(texts.scripts) or {}) do
       files[#files + 1] = (#texts.scripts <= SCRIPTS_BYTES_MAX or file.name:find '^rules/') and file or nil
     end
