@@ -206,7 +206,7 @@ return {
     uncommitted_max = 65536,
     -- The pause that SERVER_IS_BUSY suggests to clients.
     busy_backoff_ms = '20ms',
-    -- How many reads may wait for the disk; above that clients get SERVER_IS_BUSY.
+    -- How many reads may wait for a majority or the disk; above that clients get SERVER_IS_BUSY.
     reads_max = 65536,
     -- Batches of writes up to this size are applied on the thread of the event loop, larger ones on the apply thread.
     apply_inline_bytes = '64KiB',

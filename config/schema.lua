@@ -176,7 +176,7 @@ return {
     { name = 'busy_backoff_ms', type = 'duration', default = 20, min = 1, max = '10s', live = true,
       doc = 'The pause that SERVER_IS_BUSY suggests to clients.' },
     { name = 'reads_max', type = 'integer', default = 65536, min = 1, max = 16777216, live = true,
-      doc = 'Reads that wait for the disk; above that clients get SERVER_IS_BUSY.' },
+      doc = 'Reads that wait for a majority or the disk; above that clients get SERVER_IS_BUSY.' },
     { name = 'apply_inline_bytes', type = 'size', default = '64KiB', min = 0, max = '4MiB', live = true,
       doc = 'Smaller batches of writes are applied on the loop thread, larger ones on the apply thread.' },
     { name = 'scan_rows_max', type = 'integer', default = 10000, min = 1, max = 1000000,

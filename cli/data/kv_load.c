@@ -831,7 +831,7 @@ const struct cli_command cli_kv_load_commands[] = {
           "it also reads JSON Lines.\n"
           "\n"
           "A dump has a JSON object per line: \"key\" and \"value\" in base64, or \"key_text\" and \"value_text\" for rows written by hand.\n"
-          "Lines with a version create versioned keys, whose versions begin at 1 again; a key that exists is left as it is, and\n"
+          "Lines with a version create versioned keys, which get new versions; a key that exists is left as it is, and\n"
           "counted. Of several lines with the same raw key the last one wins. A key with \"expires_ms\" expires at that time.\n"
           "In other files, a repeated header, a last row of totals, and a key with two values stop the load.\n"
           "\n"
