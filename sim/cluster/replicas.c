@@ -11,7 +11,7 @@
 #include "storage/engine_mem.h"
 #include "storage/rows.h"
 
-enum { REGIONS_MAX = 64, KEYS = 16 };
+enum { REGIONS_MAX = 256, KEYS = 16 };
 
 /* ---- Damage -------------------------------------------------------------------------------------------------- */
 

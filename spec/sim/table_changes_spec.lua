@@ -312,8 +312,8 @@ describe('the copy of the states', function()
     assert.equal(2, app:trace('report', 2).budget.rows.used) -- the entry and the row
   end)
 
-  it('does not count for a snapshot whose revision is replaced during its run', function()
-    c = sim.cluster { stores = { { zone = 'a' }, { zone = 'b' }, { zone = 'c' } } }
+  local function replace_during_run(lease_reads)
+    c = sim.cluster { stores = { { zone = 'a' }, { zone = 'b' }, { zone = 'c' } }, lease_reads = lease_reads }
     local all = files(UNIQUE)
     all['procedures/report.lua'] = [[return { snapshot = true, run = function(tx)
       local index, key = require('tables').t.x, 'link/1'
@@ -336,7 +336,13 @@ describe('the copy of the states', function()
     c:distances 'a b 0ms\na c 0ms\nb c 0ms'
     local trace = report:wait()[1]
     assert.same({ 'no index' }, trace.results)
-    assert.equal(3, trace.attempt_count) -- one finds out that it needs a snapshot, and each revision has one
+    return trace.attempt_count
+  end
+
+  it('does not count for a snapshot whose revision is replaced during its run', function()
+    assert.equal(3, replace_during_run(true)) -- one finds out that it needs a snapshot, and each revision has one
+    c:close()
+    assert.equal(2, replace_during_run(false)) -- the regions refuse the old revision, and the caller begins again
   end)
 
   it('lets truncating remove the entries that a dump has brought back to a dropped table', function()
