@@ -409,10 +409,12 @@ static bool run_action(const struct flotilla_argument *arguments, struct flotill
     a->run(p, e);
     sim_cluster_trace(p->load->cluster, "side", "program %td: %s -> %s %s", p - p->all->all,
                       a->name, flotilla_code_name(e->code), e->message);
-    bool is_expected = e->code == FLOTILLA_OK || side_is_passing((err_t)e->code) ||
-                       e->code == FLOTILLA_KEY_LOCKED ||
-                       (e->code == FLOTILLA_STAMP_IN_FUTURE && !are_clocks_right(p)) ||
-                       (e->code == FLOTILLA_CANCELLED && p->is_interrupted);
+    bool is_expected =
+        e->code == FLOTILLA_OK || side_is_passing((err_t)e->code) ||
+        e->code == FLOTILLA_KEY_LOCKED ||
+        (e->code == FLOTILLA_STAMP_IN_FUTURE && !are_clocks_right(p)) ||
+        (p->is_interrupted && /* the library cannot tell whether a call that it ends has waited */
+         (e->code == FLOTILLA_CANCELLED || e->code == FLOTILLA_CALL_WAITS));
     for (size_t i = 0; i < sizeof a->errors / sizeof *a->errors; i++)
         is_expected |= e->code == a->errors[i];
     if (!is_expected)
