@@ -31,6 +31,9 @@ static struct script_app *shared_app(void)
     value_put_map(file);
     value_set_text(file, "name", "procedures/check.lua");
     value_set_text(file, "text", PROCEDURE);
+    value_put_map(file = value_add(list));
+    value_set_text(file, "name", "app.settings.lua");
+    value_set_text(file, "text", "return { lists_keep_nulls = true }");
     FUZZ_CHECK(script_app_files_new(list, &files, NULL) == ERR_OK);
     FUZZ_CHECK(script_app_open(files, &limits, &app, NULL) == ERR_OK);
     script_app_files_release(files);

@@ -7,6 +7,7 @@
 #include "script/app.h"
 
 static const char *const FILES[][2] = {
+    { SCRIPT_APP_SETTINGS, "return { lists_keep_nulls = true }" },
     { "procedures/echo.lua", "return function(_, ...) return true, ... end" },
     { "procedures/json.lua", "return function(_, text)\n"
                              "  local ok, value = pcall(json.decode, text)\n"

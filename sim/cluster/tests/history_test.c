@@ -411,6 +411,11 @@ static struct bytes *begin_with_range(void)
 TEST(only_a_namespace_that_never_had_a_history_saves_the_tick_of_a_range)
 {
     start();
+    for (unsigned node = 0; node < sim_cluster_config(cluster)->nodes; node++) {
+        sim_cluster_crash(cluster, node, SIM_CRASH_KILL, SECOND);
+        sim_cluster_node_config(cluster, node)->region.lease_reads = true;
+    }
+    sim_cluster_run(cluster, 15 * SECOND);
     for (int i = 0; i < 12; i++) /* at any time between two heartbeats */
         CHECK(!range_passes_lock(begin_with_range()));
     struct bytes *response = begin_with_range();
@@ -424,11 +429,6 @@ TEST(only_a_namespace_that_never_had_a_history_saves_the_tick_of_a_range)
 TEST(a_store_without_leases_never_saves_the_tick_of_a_range)
 {
     start();
-    for (unsigned node = 0; node < sim_cluster_config(cluster)->nodes; node++) {
-        sim_cluster_crash(cluster, node, SIM_CRASH_KILL, SECOND);
-        sim_cluster_node_config(cluster, node)->region.lease_reads = false;
-    }
-    sim_cluster_run(cluster, 15 * SECOND);
     CHECK(range_passes_lock(begin_with_range()));
     end_with("a=1 ");
 }
