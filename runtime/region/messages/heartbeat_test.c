@@ -45,6 +45,25 @@ TEST(heartbeat_hibernating_replica_that_was_removed_is_replaced_by_the_next_peer
     cluster_free(c);
 }
 
+/* The voter's store may be one that a rule forbids, so its rows must not stay there for an hour. */
+TEST(heartbeat_hibernating_voter_finds_the_removal_that_a_broken_connection_has_lost)
+{
+    struct cluster *c = cluster_with_learner(814);
+    struct machine *f = machine(c, 4);
+    change_one(c, 1, RAFT_CC_VOTER, /* peer */ 100, /* store */ 4);
+    run_for(c, 30 * SECOND);
+    f->isolated = true;
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
+    change_one(c, 1, RAFT_CC_REMOVE, /* peer */ 100, /* store */ 0);
+    run_for(c, 200 * MS);
+    f->isolated = false;
+    region_store_unreachable(f->regions, leader(c)->id);
+    CHECK(info_of(f, 1).asleep);
+    run_for(c, 70 * SECOND);
+    CHECK_EQ(info_of(f, 1).id, 0);
+    cluster_free(c);
+}
+
 /* Returns a cluster in which store 4 has a hibernating replica of region 20. That replica was removed while its store
  * was isolated, and then the region was merged into its neighbour. So no leader of the region is left that could report
  * the removal to the store. */

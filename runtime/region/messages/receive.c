@@ -28,6 +28,8 @@ enum {
     CHECKED_PER_CALL = 16,
     /* A learner hibernates for `asleep_ticks` divided by this number. Learners are few, and most are removed soon. */
     LEARNER_WAKES_SOONER = 12,
+    /* The same for a replica whose connection to the leader has broken, so that messages may be lost. */
+    CUT_OFF_WAKES_SOONER = 60,
 };
 
 /* ---- Payloads ----------------------------------------------------------------------------- */
@@ -155,7 +157,9 @@ static void wake_long_asleep(struct region_store *rs)
         if (r == NULL)
             continue;
         uint32_t ticks = rs->config.limits.asleep_ticks;
-        if (!region_meta_is_voter(&r->meta, r->peer))
+        if (r->ticks.leader_cut != 0 && r->ticks.leader_cut >= r->ticks.last_message)
+            ticks /= CUT_OFF_WAKES_SOONER;
+        else if (!region_meta_is_voter(&r->meta, r->peer))
             ticks /= LEARNER_WAKES_SOONER;
         if (rs->ticks - r->ticks.last_message >= ticks)
             region_wake(r);
@@ -486,8 +490,10 @@ void region_store_unreachable(struct region_store *rs, uint64_t store)
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
         raft_id peer = region_meta_peer(&r->meta, store);
-        if (r->role == RAFT_FOLLOWER && peer != RAFT_NONE && peer == r->lead)
+        if (r->role == RAFT_FOLLOWER && peer != RAFT_NONE && peer == r->lead) {
+            r->ticks.leader_cut = rs->ticks;
             campaign_soon(r);
+        }
         if (r->role == RAFT_LEADER && peer != RAFT_NONE) {
             raft_unreachable(r->raft, peer);
             region_transfer_cancel(r, peer);
