@@ -831,10 +831,8 @@ static void line_ended(struct env_timer *timer)
     struct procedure_call *c = a->call;
     procedure_return_turn(&c->owner->runners, &a->ticket);
     c->last.is_read_only = false;
-    c->wait.is_in_line = true;
-    send_back(a, a->is_large
-                     ? "the call waits behind other large calls, and has done nothing"
-                     : "the call waits behind others that use busy keys, and has done nothing");
+    send_back(a, a->is_large ? PROCEDURE_IN_LINE "other large calls, and has done nothing"
+                             : PROCEDURE_IN_LINE "others that use busy keys, and has done nothing");
 }
 
 /* A call in line has no reservations, because one with a turn might wait for them. */

@@ -123,9 +123,8 @@ struct procedure_call {
         struct procedure_place *places;
         struct env_timer timer;
         uint32_t backoff_ms;
-        bool is_probed;  /* the log has shown that it is no repeat */
-        bool is_ahead;   /* of others with its condition, who sleep until it is back */
-        bool is_in_line; /* for a turn (runners.h), and not in tx:wait() */
+        bool is_probed; /* the log has shown that it is no repeat */
+        bool is_ahead;  /* of others with its condition, who sleep until it is back */
     } wait;
     bool is_cancelled;
     _Atomic uint64_t abandoned; /* env_now() when its caller has gone; 0: it has not */
@@ -248,6 +247,9 @@ uint64_t procedure_run(struct procedure_states *states, struct procedure_stage *
  * the room of the stage's `keep`. */
 struct bytes procedure_recorded_result(const struct procedure_stage *stage,
                                        const struct procedure_call *c, bool writes);
+/* Begins the result of an ERR_CALL_WAITS that waits for a turn (runners.h), and not in tx:wait(). A region records only
+ * the code and the result, and a repeat must get the same response. */
+#define PROCEDURE_IN_LINE "the call waits behind "
 void procedure_set_error(struct procedure_call *c, err_t rc, const char *why);
 void procedure_set_wrong_home(struct procedure_call *c, struct bytes first_key);
 void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft); /* sets `keys` */

@@ -48,7 +48,7 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
                            .result = to_pb(has_values ? result : buf_bytes(&fields)));
     m->trace = to_pb(trace);
     m->place = rc == ERR_CALL_WAITS || rc == ERR_SESSION_EXPIRED ? c->turn.due : 0;
-    m->is_in_line = rc == ERR_CALL_WAITS && c->wait.is_in_line;
+    m->is_in_line = rc == ERR_CALL_WAITS && bytes_starts_with(result, BYTES(PROCEDURE_IN_LINE));
     if (rc == ERR_CALL_WAITS && c->wait.backoff_ms != 0) {
         m->status->detail_case = FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS;
         m->status->backoff_ms = c->wait.backoff_ms;
