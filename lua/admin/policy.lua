@@ -69,6 +69,10 @@ local function list_rules(_, host)
   local why = answer.awaits_plan and 'the newest revision waits for its first plan' or answer.held
     or stores[1] and ('store %s: they come into force when all running stores have them'):format(table.concat(stores, ', '))
   if why then rows[#rows + 1] = { name = '(other rules)', scope = '', holds = false, status = 'not in force: ' .. why } end
+  if answer.relabelled then
+    local status = 'not in force until you run flotilla policy adopt --loosen-rules: ' .. answer.relabelled
+    rows[#rows + 1] = { name = '(new labels)', scope = '', holds = false, status = status }
+  end
   local failures, effect = answer.failed_rules, 'every plan fails to apply it, and goes on with the other rules: '
   if answer.error and not failures then
     failures = { [answer.error:match '^rules/(.-)%.lua:' or '(policy)'] = answer.error }
@@ -160,7 +164,8 @@ line, and the command exits with 1.
       run = function(_, given) return require('policy_changes').adopt(given) end,
       detail = [[
 New rules in lua_dir come into force by themselves as soon as all running stores have them, unless they allow data where
-it is forbidden now. Then this command asks on a terminal, and needs --loosen-rules in a script.
+it is forbidden now. Then this command asks on a terminal, and needs --loosen-rules in a script. So it does if a store
+has lost a label for which a hard rule forbids it.
 ]],
       examples = { 'flotilla policy adopt', 'flotilla policy adopt --loosen-rules' },
     },

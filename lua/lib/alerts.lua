@@ -307,6 +307,10 @@ local function check_rules(add, all)
     add('warning', ('Store %s has other rules than those in force.'):format(tostring(other)),
       'Give all nodes the same files and parameters:', 'policy rules')
   end
+  if is_set(all.relabelled) then
+    add('warning', ('New labels are not in force: %s.'):format(all.relabelled),
+      'Hard rules see the earlier labels meanwhile. Correct cluster.labels, or, if the change is meant:', 'policy adopt --loosen-rules')
+  end
   for _, rule in ipairs(all.rules or {}) do
     if is_set(rule.problem) and shown < RULES_SHOWN then
       local example = tostring(rule.example or 0)

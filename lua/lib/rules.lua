@@ -10,6 +10,7 @@ local counts = require 'lib.rules.counts'
 local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
 local hooks = require 'lib.rules.hooks'
+local labels = require 'lib.rules.labels'
 local latency = require 'lib.rules.latency'
 local members = require 'lib.rules.members'
 local mistakes = require 'lib.rules.mistakes'
@@ -94,8 +95,9 @@ local function read_hard(view) return view.rules_id and cached('hard', view.rule
 --- Returns the table of this node's hard rules: the same Lua table as before, unless a store or a namespace has changed.
 ---@param view kv.View
 ---@param digest kv.U64
+---@param earlier? kv.RuleTable  the table whose labels count if new ones would loosen a rule
 ---@return kv.RuleTable|false|nil
-local function own_table(view, digest)
+local function own_table(view, digest, earlier)
   if not checked[1] then return nil end
   local namespaces, stores = view.namespaces, {}
   local parts = { tostring(digest), describe(namespaces) }
@@ -111,11 +113,14 @@ local function own_table(view, digest)
   end
   local input = table.concat(parts, ' ')
   hooks.begin(view.now, input)
-  return cached('table', input .. hooks.other_inputs(view), function()
+  local kept = cached('labels', input .. tostring(earlier and view.rules_id), function() return labels.keep(checked, stores, earlier) end)
+  return cached('table', input .. kept.input .. hooks.other_inputs(view), function()
     local shown = {}
-    for i, store in ipairs(stores) do shown[i] = store.shown end
+    for i, store in ipairs(stores) do shown[i], store.shown.labels = store.shown, kept.labels[i] end
     return hooks.make_table(view, digest, function()
-      return mistakes.find(shown, function() return hard.tabulate(checked, digest, stores, namespaces) end)
+      local saved = mistakes.find(shown, function() return hard.tabulate(checked, digest, stores, namespaces) end)
+      saved.labels, saved.relabelled = kept.are_read and kept.labels or nil, kept.why
+      return saved
     end)
   end)
 end
@@ -124,9 +129,11 @@ end
 --- it, as after an automatic rollback, or a hook fails, the table that it retains must first get the new members of its families.
 ---@param view kv.View
 ---@param digest kv.U64  the digest of the rules' files and parameters
+---@param may_relabel? boolean  the stores' labels count, whatever they loosen
 ---@return kv.RuleTable|false|nil  nil: there are no rules; false: a hook fails, and the table in force must stay
-function rules.table(view, digest)
-  local own, in_force = own_table(view, digest), read_hard(view)
+function rules.table(view, digest, may_relabel)
+  local in_force = read_hard(view)
+  local own = own_table(view, digest, in_force and not may_relabel and in_force.saved or nil)
   local other = in_force and in_force.saved.digest ~= digest and in_force.saved.digest or nil
   local extended = in_force and (own == false or other and other == to_replace) and retained.extend(in_force, view.namespaces)
   to_replace = not extended and other or nil

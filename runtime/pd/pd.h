@@ -48,6 +48,9 @@ struct pd_config {
     /* Asks a store for a heartbeat at once: there is an operator for it, or its last heartbeat is some seconds old.
      * NULL is allowed: every store sends a heartbeat each second anyway. */
     void (*wake)(void *user, uint64_t store);
+    /* Returns the digest of this node's rules (pd_rules.digest). 0: it has none; one that no table has: its scripts do
+     * not load. A new cluster waits for their table (admissions.h). NULL: it never waits. */
+    uint64_t (*own_rules)(void *user);
     void *user;
 };
 

@@ -62,9 +62,11 @@ struct pd_rules_state {
     bool offered; /* a plan of this session has brought the table of this node's scripts */
     bool
         adopt; /* the next one that a plan brings replaces `table`, whatever the other stores have */
-    char held[512];     /* why the last one that a plan has brought is not in force; "": it is */
-    struct value unmet; /* pd_plan.unmet_rules of the last plan, if that has brought `table` */
+    char held[512];       /* why the last one that a plan has brought is not in force; "": it is */
+    struct value unmet;   /* pd_plan.unmet_rules of the last plan, if that has brought `table` */
+    uint64_t open_digest; /* of the last one that a plan has brought and that forbids no store */
     /* consent.c */
+    bool may_relabel;        /* the changed labels of stores have consent */
     bool may_loosen;         /* with `adopt`: that table has consent */
     char loosens[300];       /* in what the last one loosens `table`, if it lacks consent */
     uint64_t offered_digest; /* of that one */

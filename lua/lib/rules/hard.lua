@@ -64,6 +64,8 @@ local PEERS_MAX = 9
 ---@field stores kv.U64[]
 ---@field values table<string, string[]>  for each label that a rule limits: its value on each store
 ---@field rules kv.TableRule[]
+---@field labels? table<string, string>[]  for each store those that its hooks have seen (lib/rules/labels.lua)
+---@field relabelled? string  why a store has other labels there than in its config
 ---@field places? string  for each segment a byte: the most voters that usable stores can hold for it, if that is too few
 ---@field namespaces integer  the greatest id of the namespaces that it was made for
 ---@field patterns? string[]  a new namespace that fits one may be in a rule that forbids stores, so it waits for the next table

@@ -6,6 +6,7 @@
 #include "config/founding.h"
 #include "node_int.h"
 #include "pd/pd.h"
+#include "script/script.h"
 #include "store_check.h"
 
 enum {
@@ -56,8 +57,23 @@ uint64_t node_founding_awaited_store(const struct node *n)
     return 0;
 }
 
+uint64_t node_founding_own_rules(const struct node *n)
+{
+    struct script_bundle_info scripts;
+    if (n->scripts == NULL)
+        return 0;
+    script_get_bundle_info(n->scripts, &scripts);
+    return scripts.last_error[0] != '\0' ? SCRIPT_RULES_UNKNOWN
+                                         : script_host_rules_digest(n->scripts);
+}
+
 err_t node_founding_check_writes(const struct node *n, struct err *e)
 {
+    if (node_pd_client_version(n->pd_client) == 0 && !node_pd_client_has_heard(n->pd_client) &&
+        node_founding_own_rules(n) != 0)
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "this new store has rules, and takes writes when it has reached the PD "
+                       "leader: nothing was done; try again soon");
     return n->is_unreplicated ? err_set(e, ERR_SERVER_IS_BUSY, "%s", unreplicated) : ERR_OK;
 }
 

@@ -7,6 +7,7 @@
 #include "base/codec.h"
 #include "base/must.h"
 #include "decode/message.h"
+#include "founding.h"
 #include "node_int.h"
 #include "pd/align.h"
 #include "pd/version.h"
@@ -120,6 +121,11 @@ static void add_removed_stores(void *user, void (*add)(struct pd *pd, const stru
             add(pd, &m->stores[i]);
 }
 
+static uint64_t own_rules(void *node)
+{
+    return node_founding_own_rules(node);
+}
+
 struct pd_repair_config node_pd_repair_config(const struct config *c)
 {
     return (struct pd_repair_config){
@@ -150,6 +156,7 @@ void node_pd_service_open(struct node *n)
         .align_split = align_split,
         .removed_stores = add_removed_stores,
         .wake = request_heartbeat,
+        .own_rules = own_rules,
         .user = n,
     };
     n->system = pd_system_new(n->env, n->regions, n->store);

@@ -322,18 +322,18 @@ NODE_CLUSTER_COMMAND(release)
 /* Puts the rules of the PD leader in force, whatever rules the other stores have. */
 NODE_CLUSTER_COMMAND(adopt)
 {
-    const char *loosens = pd_consent_awaited(n->pd);
+    struct bytes loosens = pd_consent_awaited(n->pd);
     bool consents = value_get_bool(arguments, "loosen_rules", false);
     (void)durable;
     value_put_map(ret);
     if (value_get_bool(arguments, "check_only", false)) {
-        if (loosens[0] != '\0')
-            value_set_text(ret, "loosens", loosens);
+        if (loosens.len > 0)
+            value_put_bytes(value_set(ret, "loosens"), loosens);
         return ERR_OK;
     }
     value_set_u64(ret, "rules_of_store", n->node_id);
     err_t rc =
-        loosens[0] != '\0' && !consents ? pd_consent_refuse(loosens, e) : pd_adopt_rules(n->pd, e);
+        loosens.len > 0 && !consents ? pd_consent_refuse(loosens, e) : pd_adopt_rules(n->pd, e);
     if (rc == ERR_OK && consents)
         pd_consent_give_to_adopted(n->pd);
     return rc;

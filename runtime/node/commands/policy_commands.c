@@ -93,7 +93,7 @@ static void policy_checked(void *user, err_t rc, const char *why)
     if (rc == ERR_OK && c->is_only_checked)
         end_change(c, ERR_OK);
     else if (rc == ERR_OK && c->check.loosens.code != ERR_OK && !c->check.consents)
-        end_change(c, pd_consent_refuse(c->check.loosens.msg, &c->request->error));
+        end_change(c, pd_consent_refuse(BYTES(c->check.loosens.msg), &c->request->error));
     else
         save_change(c, rc, why);
 }

@@ -430,8 +430,8 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_rules_cannot_hold", "rules in force that cannot hold",
           (double)p.rules_cannot_hold);
     gauge(s, "flotilla_pd_rules_await_consent",
-          "1 while new rules are not in force because they would loosen a hard rule",
-          pd_consent_awaited(n->pd)[0] != '\0');
+          "1 while new rules or labels are not in force because they would loosen a hard rule",
+          pd_consent_awaited(n->pd).len > 0);
     gauge(s, "flotilla_pd_policy_flawed",
           "1 if the policy has a mistake for which a push is refused", is_policy_flawed(n));
     gauge(s, "flotilla_pd_policy_revision", "number of the revision of the policy in force",

@@ -298,12 +298,12 @@ err_t pd_consent_check_draft(struct pd *pd, const struct value *draft, const str
     return compare_with_table_in_force(pd, table, e);
 }
 
-err_t pd_consent_refuse(const char *loosens, struct err *e)
+err_t pd_consent_refuse(struct bytes loosens, struct err *e)
 {
     return err_set(e, ERR_FAILED_PRECONDITION,
                    "nothing was changed, because this would allow data where it is forbidden now: "
-                   "%s. If you want that, add --loosen-rules (to a verb: loosen_rules=true)",
-                   loosens);
+                   "%.*s. If you want that, add --loosen-rules (to a verb: loosen_rules=true)",
+                   TEXT_OF(loosens));
 }
 
 void pd_consent_give(const struct pd *pd, struct value *draft, const struct pd_rules *table)
@@ -313,14 +313,22 @@ void pd_consent_give(const struct pd *pd, struct value *draft, const struct pd_r
     value_set_u64(consent, "to", pd_rules_digest(table));
 }
 
-void pd_consent_give_to_adopted(struct pd *pd)
+struct bytes pd_consent_relabelled(const struct pd_rules *table)
 {
-    pd->rules.may_loosen = pd->rules.adopt;
+    return table != NULL ? value_get_bytes(table->tree, "relabelled", NONE) : NONE;
 }
 
-const char *pd_consent_awaited(const struct pd *pd)
+void pd_consent_give_to_adopted(struct pd *pd)
 {
-    return pd->rules.loosens;
+    struct pd_rules_state *s = &pd->rules;
+    s->may_loosen = s->adopt;
+    s->may_relabel = s->loosens[0] == '\0' && pd_consent_relabelled(s->table).len > 0;
+}
+
+struct bytes pd_consent_awaited(const struct pd *pd)
+{
+    return pd->rules.loosens[0] != '\0' ? BYTES(pd->rules.loosens)
+                                        : pd_consent_relabelled(pd->rules.table);
 }
 
 void pd_consent_waive(struct pd *pd)
@@ -357,4 +365,6 @@ void pd_consent_spend(struct pd *pd, const struct pd_rules *table)
 {
     if (has_consent_of_revision(pd, table))
         pd->rules.spent_consent = pd_revision_stamp(pd_revisions_in_force(pd));
+    if (pd_consent_relabelled(table).len == 0) /* else its plan began before the consent */
+        pd->rules.may_relabel = false;
 }

@@ -18,6 +18,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "pd/check_proposal.h"
+#include "pd/consent.h"
 #include "pd/survival.h"
 #include "pd/tenant_indexes.h"
 
@@ -198,6 +199,8 @@ bool pd_enforce_offer(struct pd *pd, struct bytes row)
                      "storage.segment_bytes, or use fewer rules",
                      row.len, room);
     s->loosens[0] = '\0';
+    if (is_new && rc == ERR_OK && !pd_forbidden_has_rule(table))
+        s->open_digest = pd_rules_digest(table);
     if (is_new && rc == ERR_OK)
         rc = check_replacement(pd, table, &e);
     snprintf(s->held, sizeof s->held, "%s", rc != ERR_OK ? e.msg : "");
@@ -588,6 +591,8 @@ void pd_describe_rules(struct pd *pd, const struct pd_view *view, uint64_t diges
         value_set_text(ret, "held", s->held);
     if (s->loosens[0] != '\0')
         value_set_bool(ret, "awaits_consent", true);
+    if (pd_consent_relabelled(s->table).len > 0)
+        value_put_bytes(value_set(ret, "relabelled"), pd_consent_relabelled(s->table));
     if (pd_revisions_was_rolled_back(pd))
         value_put_bytes(value_set(ret, "rolled_back"),
                         value_get_bytes(pd_revisions_in_force(pd), "message", BYTES("")));

@@ -181,6 +181,8 @@ struct pd_view {
     const struct pd_rules *rules;
     struct bytes rules_row;
     uint64_t rules_id;
+    bool
+        may_relabel; /* the next table follows the stores' labels, whatever that loosens (consent.h) */
     /* `regions` again, if the policy may keep and change this array until it calls `done`; else NULL. What the regions
      * point to is not lent. */
     struct pd_region_view *lent_regions;

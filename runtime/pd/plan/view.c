@@ -166,6 +166,7 @@ static struct pd_view make_view(struct pd *pd, bool with_gateways, size_t first,
                              .namespaces = pd->namespace_views,
                              .namespace_count = pd->namespace_count,
                              .rules = rules,
+                             .may_relabel = pd->waives_consent || pd->rules.may_relabel,
                              .rules_row =
                                  rules != NULL ? buf_bytes(&rules->row) : (struct bytes){ 0 },
                              .rules_id = rules != NULL ? rules->id : 0 };

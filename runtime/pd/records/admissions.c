@@ -16,6 +16,7 @@
 
 /* Further namespaces get a short text, so that the row fits into a log entry beside the table of rules. */
 enum { OBSTACLES_MAX = 20 };
+enum { DEFAULT_ID = 1 }; /* of the namespace `default` */
 #define SHORT_OBSTACLE "see flotilla namespace waiting"
 
 static struct pd_waiting *find(const struct pd_admissions *all, uint32_t ns)
@@ -28,8 +29,10 @@ err_t pd_admissions_check(const struct pd_admissions *all, uint32_t ns, struct e
 {
     const struct pd_waiting *w = find(all, ns);
     if (w != NULL && w->obstacle[0] != '\0')
-        return err_set(e, ERR_FAILED_PRECONDITION, "this new namespace takes no writes: %s",
-                       w->obstacle);
+        return err_set(
+            e, ERR_FAILED_PRECONDITION,
+            "this new namespace takes no writes: %s. In an emergency, see flotilla namespace admit",
+            w->obstacle);
     if (w != NULL || (all->newest != 0 && ns > all->newest))
         return err_set(
             e, ERR_SERVER_IS_BUSY,
@@ -41,6 +44,16 @@ err_t pd_admissions_check(const struct pd_admissions *all, uint32_t ns, struct e
 const struct pd_admissions *pd_admissions_get(const struct pd *pd)
 {
     return &pd->admissions;
+}
+
+/* Returns true while a new cluster has no table, and the scripts of this node may forbid a store. */
+static bool awaits_founding_table(const struct pd *pd)
+{
+    if (pd->rules.table != NULL || find(&pd->admissions, DEFAULT_ID) == NULL ||
+        pd->config.own_rules == NULL)
+        return false;
+    uint64_t digest = pd->config.own_rules(pd->config.user);
+    return digest != 0 && digest != pd->rules.open_digest;
 }
 
 /* ---- Where a namespace is ---- */
@@ -86,6 +99,11 @@ err_t pd_admissions_check_replicas(struct pd *pd, uint32_t ns, struct err *e)
     const struct err *worst = &search.worst;
     if (pd->rules.table != NULL)
         search_namespace(pd, ns, &search);
+    else if (awaits_founding_table(pd) && env_now(pd->env) - pd->session_began > PD_DOWN_MS * MS)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "the rules in policy.lua_dir are not in force: %s",
+                       pd->rules.held[0] != '\0' ? pd->rules.held
+                                                 : "correct what flotilla cluster alerts shows");
     if (worst->code == ERR_SERVER_IS_BUSY && pd->pause.repairs && pd_pause_left_ms(pd) > 0)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "%s, and repairs are paused: run flotilla policy resume", worst->msg);
@@ -121,10 +139,12 @@ static bool awaits_table(const struct pd_rules *t, const struct storage_namespac
 
 /* ---- Admitting ---- */
 
-/* Returns true while a new cluster has rules in its folders, and has not made their first table yet. */
+/* Returns true while the nodes have rules in their folders, and the cluster has not made their first table yet. */
 static bool awaits_first_table(const struct pd *pd)
 {
     const struct pd_rules_state *s = &pd->rules;
+    if (find(&pd->admissions, DEFAULT_ID) != NULL)
+        return awaits_founding_table(pd);
     if (!pd->has_policy || s->table != NULL || (s->offered && s->held[0] == '\0') ||
         pd->plan_error[0] != '\0' || env_now(pd->env) - pd->session_began > 2 * PD_DOWN_MS * MS)
         return false;
@@ -149,9 +169,9 @@ static void decide(void *user, const struct storage_namespace *ns)
     r->next.newest = ns->id > r->next.newest ? ns->id : r->next.newest;
     if (ns->id == r->overridden || pd_admissions_check(&r->pd->admissions, ns->id, NULL) == ERR_OK)
         return;
-    err_t rc = t == NULL || awaits_table(t, ns) ? ERR_SERVER_IS_BUSY
+    err_t rc = t != NULL && awaits_table(t, ns) ? ERR_SERVER_IS_BUSY
                                                 : pd_admissions_check_replicas(r->pd, ns->id, &e);
-    if (rc == ERR_OK)
+    if (rc == ERR_OK && t != NULL)
         return;
     must_grow(r->next.waiting, r->cap, r->next.count + 1);
     struct pd_waiting *w = &r->next.waiting[r->next.count++];
@@ -214,6 +234,26 @@ static void admit_unseen(struct pd *pd)
     pd->admissions.unsaved = true;
 }
 
+/* The first PD session of a cluster finds no store. Its first write has this record too. */
+static void hold_default(struct pd *pd)
+{
+    if (pd->stores.count > 0 || pd->admissions.version != 0 || pd->waives_consent ||
+        pd->config.own_rules == NULL || pd->config.own_rules(pd->config.user) == 0)
+        return;
+    pd->admissions = (struct pd_admissions){ .version = pd->system.stamp(pd->system.self),
+                                             .newest = DEFAULT_ID,
+                                             .waiting = must_calloc(1, sizeof(struct pd_waiting)),
+                                             .count = 1,
+                                             .unsaved = true };
+    pd->admissions.waiting->id = DEFAULT_ID;
+}
+
+static void loaded(struct pd *pd)
+{
+    admit_unseen(pd);
+    hold_default(pd);
+}
+
 static bool from_message(const PbAdmissions *m, struct pd_admissions *ret)
 {
     *ret = (struct pd_admissions){ m->version, m->newest,
@@ -265,7 +305,7 @@ static bool admit_all(struct pd_metadata *m)
 const struct pd_record pd_admissions_record = {
     .row = "!pd|admissions",
     SETTING_SAVED,
-    .loaded = admit_unseen,
+    .loaded = loaded,
     .field = PB_STORE_HEARTBEAT_RESPONSE_ADMISSIONS,
     .cursor_field = PB_FOLLOW_CURSOR_ADMISSIONS,
     .send = send_admissions,

@@ -6,7 +6,8 @@
  *   PD leader --> row !pd|admissions --responses--> every node, and its file STORES --> node/cluster/write_stop.h
  *
  * 1. A namespace is admitted once. From then on the table of hard rules keeps it from forbidden stores (plan/rules.h).
- * 2. The namespaces that exist when the first rule forbids a store are admitted: they may have rows.
+ * 2. The namespaces that exist when the first rule forbids a store are admitted: they may have rows. But in a
+ *    cluster that is founded with rules, `default` is new too. Its nodes take no writes before their first response.
  * 3. A namespace that a rule may name also waits for a table that was made for it.
  * 4. Programs before PD_VERSION_PLACED ignore the row and the field, so both are used at every cluster version. While
  *    such a program is the PD leader, nothing waits, and the namespaces of its term do not wait later. */

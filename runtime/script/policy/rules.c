@@ -134,7 +134,8 @@ bool script_rules_tabulate(lua_State *L, struct script_bundle *b)
     push_function(L, "table");
     script_object_push_view(L);
     script_u64_push(L, b->rules_digest);
-    lua_call(L, 2, 1);
+    lua_pushboolean(L, script_view_pd(b->state->view)->may_relabel);
+    lua_call(L, 3, 1);
     if (lua_isboolean(L, -1)) {
         lua_pop(L, 1);
         return false;

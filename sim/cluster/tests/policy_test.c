@@ -405,7 +405,7 @@ TEST(a_push_needs_consent_only_if_it_allows_data_on_a_further_store)
         }
         change(c, "policy.push", json);
         check_all(c, i + 1, "pushed", /* rules */ cases[i].files[0] != '\0');
-        CHECK_STR(pd_consent_awaited(pd_of(c)), "");
+        CHECK_EQ(pd_consent_awaited(pd_of(c)).len, 0);
     }
     sim_cluster_free(c);
 }
@@ -429,14 +429,14 @@ TEST(consent_outlasts_the_pd_leader_and_covers_no_later_change_of_the_folders)
     run(start(c), "policy.set", "{\"name\":\"rules.r.off\",\"value\":3}", "off store 2");
     run(c, "policy.set", "{\"name\":\"rules.r.off\",\"value\":3,\"loosen_rules\":true}", NULL);
     crash_leader(c);
-    CHECK_STR(pd_consent_awaited(pd_of(c)), "");
+    CHECK_EQ(pd_consent_awaited(pd_of(c)).len, 0);
     run(c, "policy.rollback", "{}", "off store 3");
     run(c, "policy.set", "{\"name\":\"rules.r.off\"}", "off store 3");
 
     write_folders(c, "return { scope = { prefix = 'a' }, merge = false, params = { off = "
                      "{ type = 'number', default = 2, doc = 'x' } } }");
     crash_leader(c);
-    CHECK_CONTAINS(pd_consent_awaited(pd_of(c)), "off store 3");
+    run(c, "policy.adopt", "{}", "off store 3");
     change(c, "policy.set", "{\"name\":\"merge.merges_max\",\"value\":0}");
     run(c, "policy.adopt", "{}", NO_CONSENT);
     CHECK(pd_rules_in_force(pd_of(c))->items[0].answers[PD_AS_VOTER].len > 0);
