@@ -101,7 +101,7 @@ static const struct cli_option options[] = {
     { "promote", 0, NULL, "let the standby serve, at its last whole moment" },
     { "as-is", 0, NULL, "with --promote: do without the repository" },
     { "force", 0, NULL,
-      "with --promote: although the first cluster still takes writes, as in a drill" },
+      "with --promote: although the first cluster still takes writes, as in a drill; with --users: in place of the cluster's own" },
     REPOSITORY_CLUSTER_OPTION,
     { "stopped-at", 0, "TIME",
       "with --promote: only with all writes up to this time of `backup stop-writes`" },
@@ -115,7 +115,7 @@ const struct cli_command cli_restore_commands[] = {
       .detail =
           "Restores all namespaces into an empty cluster of any size, or with --namespace one of them into a running\n"
           "cluster. A namespace gets its name when it has all its rows. If an empty namespace of the same mode has the name,\n"
-          "that one gets the rows, and keys that programs write meanwhile keep their values. If a restore is\n"
+          "that one gets the rows, and refuses its clients until then. If a restore is\n"
           "interrupted, run it again: it continues with the same namespaces. After a full backup name the incremental ones up\n"
           "to the wanted moment, in their order: nothing is written unless they are complete.\n"
           "Of a repository it takes the latest backup, or that of --at, and needs restore.key. If `flotilla backup follow` has\n"

@@ -117,8 +117,9 @@ end
 return {
   {
     name = 'store.list', doc = 'The stores of the cluster: address, disk usage, state.',
+    args = { { name = 'users', type = 'boolean', doc = 'adds has_latest_users: the node has confirmed the last change of users' } },
     command = {
-      summary = 'list the stores of the cluster', run = list,
+      summary = 'list the stores of the cluster', options = {}, run = list,
       detail = [[
 Any node can answer. last_heartbeat_ms: milliseconds since the last heartbeat; starts: how often the store was
 started; incoming, outgoing: replicas that are being moved to the store, and away from it.

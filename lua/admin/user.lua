@@ -1,5 +1,7 @@
 -- Verbs for users and their rights.
 
+local CONFIRM_MS, POLL_MS = 20000, 100
+
 local user = { name = 'name', type = 'string', required = true, doc = 'the user name, as in the certificate' }
 local rights = {
   user,
@@ -30,6 +32,9 @@ local function change_right(verb)
   return function(cli, given)
     local namespace = given.namespace or (given.right == 'read' or given.right == 'write') and 'default' or nil
     local prefix = cli.decode('the prefix', given.prefix or '')
+    if verb == 'user.grant' and given.prefix and prefix == '' then
+      cli.usage '--prefix is empty, which would grant all keys: if you want that, leave it out'
+    end
     return cli.run(verb, { name = given.name, right = given.right, namespace = namespace, prefix = prefix })
   end
 end
@@ -68,7 +73,30 @@ local function import(arguments, host)
   return result
 end
 
---- Runs `user create`. The first user closes the cluster, so the caller is told the ways in.
+--- Waits until all nodes have confirmed the latest users. Returns those that have not; nil: all have, or the cluster runs an earlier
+--- version, which does not tell.
+---@param cli kv.Cli
+---@return string?
+local function find_unaware(cli)
+  local unaware = 'some nodes'
+  for _ = 1, CONFIRM_MS / POLL_MS do
+    local nodes = cli.ask('store.list', { users = true })
+    if not nodes then return not cli.ask 'store.list' and unaware or nil end
+    local names, may_confirm = {}, false
+    for _, node in ipairs(nodes) do
+      if node.has_latest_users == false and node.state ~= 'removed' then
+        names[#names + 1] = ('%s %s (%s)'):format(node.state == 'gateway' and 'gateway' or 'store', tostring(node.id), node.address)
+        may_confirm = may_confirm or node.state ~= 'down'
+      end
+    end
+    unaware = names[1] and table.concat(names, ', ')
+    if not may_confirm then break end
+    cli.sleep(POLL_MS)
+  end
+  return unaware
+end
+
+--- Runs `user create`. The first user closes the cluster: the command succeeds once all nodes are closed, and names the ways in.
 ---@param cli kv.Cli
 ---@param given table
 local function create(cli, given)
@@ -77,6 +105,10 @@ local function create(cli, given)
   if made.rights ~= 'admin' then return end
   cli.note(('From now on every client authenticates, also on this machine: use --certs DIR, or set FLOTILLA_CERTS.\n'
     .. 'On a store, flotilla cert user %s makes such a directory, and root can always use flotilla console.\n'):format(given.name))
+  local unaware = find_unaware(cli)
+  if not unaware then return end
+  cli.fail(cli.NO, 'the user was created, but %s did not confirm it. A node that runs checks no rights until it reaches the PD leader: '
+    .. 'restore its network, or stop it. One that is stopped needs nothing', unaware)
 end
 
 --- Runs `user remove`. Then waits, as `cert revoke` does, so that a certificate that is made afterwards is accepted.
@@ -85,18 +117,23 @@ end
 local function remove(cli, given)
   cli.run('user.remove', given)
   cli.sleep(2000)
+  local unaware = find_unaware(cli)
+  if not unaware then return end
+  cli.warn('%s did not confirm the removal. A node that runs accepts the user until it reaches the PD leader: restore its network, '
+    .. 'or stop it', unaware)
 end
 
---- Runs `cluster open`.
+--- Runs `cluster open`. Then waits as `user remove` does.
 ---@param cli kv.Cli
 ---@param given table
----@return integer? exit_code
 local function open(cli, given)
   if not given.yes then
-    cli.note(('All users at %s will be deleted, and every client may then do everything. Type "open" to go on: '):format(cli.endpoint))
+    cli.note(('All users at %s will be deleted and their certificates revoked. Every other client may then do everything. '
+      .. 'Type "open" to go on: '):format(cli.endpoint))
     if cli.read_line() ~= 'open' then cli.fail(cli.NO, '"open" was not typed. Nothing was done; --yes opens without asking') end
   end
-  return cli.run 'cluster.open'
+  cli.run 'cluster.open'
+  cli.sleep(2000)
 end
 
 ---@type kv.Verb[]
@@ -109,6 +146,7 @@ return {
       detail = [[
 NAME is the name in the user's certificate (flotilla cert user). The first user becomes the administrator, and from
 then on every client authenticates, also over loopback. If you have a certificate, create yourself first.
+The first user's command waits until all nodes check rights. It exits with 1, and names them, if some do not confirm.
 ]],
       examples = { 'flotilla user create anna', 'flotilla --certs anna user create shop' },
     },
@@ -130,12 +168,13 @@ You cannot remove yourself, or the last administrator. flotilla cluster open tur
     },
   },
   {
-    name = 'cluster.open', doc = 'Deletes all users, without asking. Every client may then do everything.',
+    name = 'cluster.open', doc = 'Deletes and revokes all users, without asking. Every other client may then do everything.',
     command = {
       summary = 'turn access control off, and delete all users', options = { { name = 'yes', doc = 'do not ask' } }, run = open,
       detail = [[
-Afterwards every certificate that is not revoked has full access, those of the deleted users too. So has every program
-that connects over loopback. Passwords no longer work.
+The certificates of the deleted users are revoked, except your own, and passwords no longer work. Every other
+certificate has full access, and so has every program that connects over loopback. flotilla cert unrevoke NAME lets a
+former user back in.
 ]],
       examples = { 'flotilla cluster open' },
     },
@@ -192,7 +231,8 @@ opened with the old password lose all rights.
     name = 'user.import', doc = 'Imports users and revoked certificates.', example = 'user.import users=FILE', command = false,
     args = {
       { name = 'users', type = 'string', required = true, doc = 'what user.export has returned, as JSON' },
-      { name = 'replace', type = 'boolean', doc = 'they replace the users that the cluster has' },
+      { name = 'replace', type = 'boolean', doc = 'they replace the users that the cluster has; those who vanish are revoked' },
+      { name = 'follows', type = 'boolean', doc = 'the present users came from the same cluster, so only its revocations count' },
       { name = 'only_revoked', type = 'boolean', doc = 'imports only the revocations' },
       { name = 'spare_sender', type = 'boolean', doc = 'you remain an administrator, and your certificate remains valid' },
       { name = 'standby_owner', type = 'string', doc = 'nothing is done unless the record of the standby has this name' },

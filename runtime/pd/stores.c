@@ -135,6 +135,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     s->rules_digest = heartbeat->rules_digest;
     s->policy_revision = heartbeat->policy_revision;
     s->apps_stamp = heartbeat->cursor.records[PD_RECORD_APPS];
+    s->users_version = heartbeat->cursor.records[PD_RECORD_USERS];
     s->rewinds_version = heartbeat->cursor.records[PD_RECORD_REWINDS];
     s->synced = heartbeat->synced > s->synced ? heartbeat->synced : s->synced;
     s->capacity = heartbeat->capacity;

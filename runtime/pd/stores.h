@@ -41,6 +41,7 @@ struct pd_store_status {
     uint64_t pending_writes, uncertainty_ms, rules_digest, policy_revision;
     uint64_t apps_stamp;      /* its pd_metadata.loaded_apps_stamp */
     uint64_t rewinds_version; /* of its pd_metadata.rewinds */
+    uint64_t users_version;   /* of its pd_metadata.users */
     uint64_t loss_noted_at;   /* its number of starts when its kept files last counted as a loss */
     uint32_t version, min_version; /* as in struct pd_heartbeat; 0: no heartbeat in this session */
     struct pd_program program;

@@ -35,24 +35,35 @@ static int64_t time_made(X509 *certificate)
 
 /* ---- Checking a certificate ---- */
 
+/* For qsort(): by serial number; those without one by name. A list has each only once. */
+static int compare_revocations(const void *left, const void *right)
+{
+    const struct tls_revocation *a = left, *b = right;
+    int order = strcmp(a->serial, b->serial);
+    return order != 0 || a->serial[0] != '\0' ? order : strcmp(a->name, b->name);
+}
+
+static const struct tls_revocation *find_revocation(const struct tls *tls,
+                                                    const struct tls_revocation *wanted)
+{
+    return bsearch(wanted, tls->revocations, tls->revocation_count, sizeof *wanted,
+                   compare_revocations);
+}
+
 /* True if the list that tls_revoke() has set contains the certificate, by its serial number or its name. An entry with
  * only a name applies to the certificates that were made up to its time `until`. */
 static bool is_in_revocations(const struct tls *tls, X509 *certificate)
 {
-    char name[65], serial[41];
-    int64_t made = time_made(certificate);
+    struct tls_revocation wanted = { 0 };
     /* authorities are exempt: revoking a user must not revoke an authority that has the same name */
     if (tls->revocation_count == 0 || X509_check_ca(certificate) > 0)
         return false;
-    tls_common_name(certificate, name, sizeof name);
-    tls_serial(certificate, serial, sizeof serial);
-    for (size_t i = 0; i < tls->revocation_count; i++) {
-        const struct tls_revocation *r = &tls->revocations[i];
-        if (r->serial[0] != '\0' ? strcmp(r->serial, serial) == 0
-                                 : strcmp(r->name, name) == 0 && made <= r->until)
-            return true;
-    }
-    return false;
+    tls_common_name(certificate, wanted.name, sizeof wanted.name);
+    const struct tls_revocation *by_name = find_revocation(tls, &wanted);
+    if (by_name != NULL && time_made(certificate) <= by_name->until)
+        return true;
+    tls_serial(certificate, wanted.serial, sizeof wanted.serial);
+    return wanted.serial[0] != '\0' && find_revocation(tls, &wanted) != NULL;
 }
 
 /* True if the certificate is on a revocation list of the file tls_config.crl_path. */
@@ -138,12 +149,10 @@ static void log_if_own_is_revoked(const struct tls *tls)
 
 void tls_revoke(struct tls *tls, const struct tls_revocation *items, size_t count)
 {
-    if (count == tls->revocation_count &&
-        (count == 0 || memcmp(items, tls->revocations, count * sizeof *items) == 0))
-        return;
     struct tls_revocation *copy = must_malloc((count + 1) * sizeof *copy);
     if (count > 0)
         memcpy(copy, items, count * sizeof *copy);
+    qsort(copy, count, sizeof *copy, compare_revocations);
     free(tls->revocations);
     tls->revocations = copy;
     tls->revocation_count = count;

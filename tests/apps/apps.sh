@@ -121,7 +121,7 @@ for name in shop copy; do
     run 0 anna call -n $name version
     is 2
 done
-run 0 anna cluster open --yes
+run 0 anna cluster open --yes && run 0 anna cert unrevoke dev && run 0 anna cert unrevoke web
 run 0 anna restore "$tmp/backup" --users
 run 0 anna user list
 says 'push shop'

@@ -36,6 +36,17 @@ run 0 "$f" user remove bob
 until_says bob as carl cert revoked
 run 0 as carl user list -o raw && out=$(cut -f1 <<<"$out") && is carl
 stop standby
+
+case_of 'with --users they give way, and their certificates are revoked'
+run 0 "$f" cert user "$tmp/ca" "$tmp/dora"
+run 0 as carl user create dora
+run 0 as carl user create anna
+run 0 as carl user grant anna admin
+standby_options=(--follow --users)
+start_standby
+until_says revoked bash -c "'$f' -e $second --certs '$tmp/dora' status 2>&1"
+stop standby
+standby_options=(--follow)
 run 0 "$f" cert unrevoke bob
 
 case_of 'whoever would be locked out is refused before anything changes'
@@ -66,6 +77,7 @@ until_does has_reached "$(now)" -e "$second"
 run 0 as anna user show bob && says 'read restoring-orders'
 run 3 as bob kv put -n flotilla-standby 'latest users' '[]'
 until_says revoked bash -c "'$f' -e $second --certs '$tmp/thief' status 2>&1"
+run 0 diff <("$f" cert revoked) <(as anna cert revoked) # with the times of the first cluster
 
 case_of 'and the rights that end with a namespace'
 for name in dropped replaced; do run 0 "$f" namespace drop $name --yes; done

@@ -61,8 +61,9 @@ run 1 anna user create bob
 errs 'create that user first'
 run 0 anna user create anna
 says admin
-for i in 1 2 3 4; do # until a node knows the first user, it lets everybody in
-    until_says 'there is no user "eve"' sh -c "'$f' --certs '$tmp/eve' -e 10.99.0.1:${cluster_ports[i]} kv get a/1 2>&1"
+for port in "${cluster_ports[@]}"; do # the command has waited for all nodes
+    run 3 eve -e "10.99.0.1:$port" kv get a/1
+    errs 'there is no user "eve"'
 done
 # Eve has a valid certificate, but is not a user. Such clients may only send small frames, so 20 kB are refused.
 eve kv put a/2 "$(printf %20000s v)" 2>"$tmp/large.err"
@@ -71,6 +72,10 @@ run 0 anna kv get a/1
 is v
 run 3 local_ kv get a/1
 errs 'also over loopback'
+
+case_of 'an empty prefix, as from an unset variable, grants nothing'
+run 2 anna user grant anna read -n default --prefix ''
+errs 'would grant all keys'
 
 case_of 'rights to keys, on every node'
 run 0 anna user create bob
@@ -270,10 +275,23 @@ run 1 anna user remove anna
 errs 'flotilla cluster open'
 run 1 anna cluster open </dev/null
 run 3 eve kv get a/1
+run 0 "$f" cert user "$tmp/ca" "$tmp/carl"
+run 0 anna user create carl
 run 0 anna cluster open --yes
 says off
 until_does eve kv get a/1
+until_says revoked sh -c "'$f' --certs '$tmp/carl' kv get a/1 2>&1"
 until_does local_ kv get a/1
+
+case_of 'the first user is no success while a node may still be open'
+cluster_kill 3
+until_does anna user list
+run 1 anna user create anna
+errs "store 3 (10.99.0.1:${cluster_ports[3]}) did not confirm"
+cluster_start 3 || die 'node 3 did not start again'
+until_says 'there is no user "eve"' sh -c "'$f' --certs '$tmp/eve' -e 10.99.0.1:${cluster_ports[3]} kv get a/1 2>&1"
+run 0 anna cluster open --yes
+until_does eve kv get a/1
 
 case_of 'the users return from a backup'
 run 1 eve restore "$tmp/backup" --users
@@ -287,6 +305,27 @@ run 0 bob -n orders kv put k v
 run 0 anna audit list --limit 3 -o raw
 says user.import
 ! grep -q argon2 "$tmp/out" "$tmp"/*.log || failed 'a log has the hash of a password'
+
+case_of 'users who are replaced lose their certificates, and the others keep theirs'
+run 0 anna user create eve
+run 1 anna restore "$tmp/backup" --users
+errs --force
+until_does eve status
+run 0 anna restore "$tmp/backup" --users --force
+run 0 anna user create eve
+until_says revoked sh -c "'$f' --certs '$tmp/eve' status 2>&1"
+run 0 bob -n orders kv put k v
+
+case_of 'a full list of revocations goes through a backup'
+for ((i = 0; i < 9990; i += 999)); do
+    many=$(jq -n "{ revoked: [range($i; $i + 999) | { name: \"service-account-\(. + 1e9)\", time_ms: 1.7e12 }] } | tojson")
+    run 0 anna admin user.import "users=$many" only_revoked=true
+done
+run 0 anna user remove eve
+run 0 anna backup create "$tmp/many"
+run 0 anna cert unrevoke service-account-1000009989
+run 0 anna restore "$tmp/many" --users
+until_says service-account-1000009989 anna cert revoked
 cluster_stop || failed 'a node did not stop cleanly'
 
 case_of 'a running statement ends when its certificate is revoked'

@@ -7,7 +7,7 @@ local native = require 'repository.native'
 local policy = require 'restore.policy'
 local users = require 'restore.users'
 
-local OF_STANDBY = { 'follow', 'promote', 'alert-after', 'as-is', 'stopped-at', 'force' }
+local OF_STANDBY = { 'follow', 'promote', 'alert-after', 'as-is', 'stopped-at' }
 
 ---@class restore.Backup a result of native.open_backup()
 ---@field chain any  its files
@@ -40,13 +40,14 @@ end
 
 --- Runs --users. It succeeds if the cluster has these users already, as after a restore of all namespaces.
 ---@param head restore.Head
-local function restore_users(head)
+---@param given table
+local function restore_users(head, given)
   local saved = users.parse(head.users)
   if not saved[1] then cli.fail(cli.NO, 'the backup has no users') end
   local present, lacks_only_grants = users.in_cluster(saved)
-  if present == 'own' and not lacks_only_grants then
-    cli.fail(cli.NO, 'the cluster has users already, which differ from those of the backup. To replace them, first remove them with '
-      .. '`flotilla cluster open`')
+  if present == 'own' and not (lacks_only_grants or given.force) then
+    cli.fail(cli.NO, 'the cluster has users already, which differ from those of the backup. To replace them, and revoke the '
+      .. 'certificates of those whom the backup lacks, give --force')
   end
   local _, missing = users.import({ users = saved, replace = present ~= 'none' or nil }, {})
   cli.note(('flotilla restore: %d users. From now on every node checks its clients\n'):format(#saved))
@@ -102,6 +103,8 @@ local function check_options(given)
     cli.usage '--buckets requires --namespace, the namespace that gets them'
   elseif parts > 1 then
     cli.usage '--policy, --users, --scripts and --namespace cannot be used together: run a separate restore for each'
+  elseif given.force and not given.users then
+    cli.usage '--force requires --promote or --users'
   elseif given['loosen-rules'] and not given.policy then
     cli.usage '--loosen-rules requires --policy. To restore rows without the rules of the backup, give --ignore-rules'
   end
@@ -113,7 +116,7 @@ local function restore(given, backup)
   if given.scripts then return restore_scripts(backup.head, given.scripts) end
   if given.policy then return restore_policy(backup.head, given) end
   if given.at and not (given.namespace or given['without-users']) then add_later_revocations(backup.head, given) end
-  if given.users then return restore_users(backup.head) end
+  if given.users then return restore_users(backup.head, given) end
   local plan = require 'restore.steps'(given, backup)
   if given.namespace then return end
   local classes = policy.revision_of(backup.head).event_classes or ''

@@ -27,8 +27,14 @@ function users.with_revocations(text, other)
   local added = (later[1] or later).revoked
   if text == '' or not added then return text end
   local common = saved[1] or { revoked = saved.revoked }
-  common.revoked = common.revoked or {}
-  for _, item in ipairs(added) do table.insert(common.revoked, item) end
+  local all, is_listed = {}, {}
+  for _, list in ipairs { common.revoked or {}, added } do
+    for _, item in ipairs(list) do
+      local key = ('%s %s %s'):format(item.name or '', item.serial or '', tostring(item.time_ms))
+      all[#all + 1], is_listed[key] = not is_listed[key] and item or nil, true
+    end
+  end
+  common.revoked = all
   return native.to_json(saved[1] and saved or common)
 end
 
@@ -116,6 +122,7 @@ end
 ---@class restore.Import the arguments of user.import
 ---@field users table  of users.parse()
 ---@field replace boolean?
+---@field follows boolean?
 ---@field only_revoked boolean?
 ---@field spare_sender boolean?
 ---@field standby_owner string?

@@ -33,6 +33,7 @@ struct node_revoked {
     struct node *node;
     struct member *members;
     size_t count;
+    uint64_t applied_version; /* of the list that tls_revoke() has got */
 };
 
 struct node_revoked *node_revoked_new(struct node *n)
@@ -70,6 +71,9 @@ void node_revoked_apply(const struct node *n)
         must_printf(&names, "%.*s ", (int)u->name.len, (const char *)u->name.data);
     tls_set_users(n->options.tls, buf_bytes(&names));
     buf_free(&names);
+    if (all->version == n->revoked->applied_version)
+        return;
+    n->revoked->applied_version = all->version;
     struct tls_revocation *items = must_calloc(all->count + 1, sizeof *items);
     for (size_t i = 0; i < all->count; i++)
         items[i] = to_tls_revocation(&all->items[i]);
@@ -201,10 +205,18 @@ bool node_revoked_is_name_of_node(const struct node *n, struct bytes name)
     return find_store_that_uses(r, &entry) != 0;
 }
 
-err_t node_revoked_add_user(const struct node *n, struct bytes name, struct err *e)
+err_t node_revoked_add_users(const struct node *n, const struct pd_users *before,
+                             const struct pd_users *after, struct bytes spared, struct err *e)
 {
-    struct pd_revocation entry = revocation_of_name(n, name);
-    return node_revoked_is_name_of_node(n, name) ? ERR_OK : pd_revoke(n->pd, &entry, e);
+    struct pd_revocation *entries = must_calloc(before->count + 1, sizeof *entries);
+    size_t count = 0;
+    for (const struct pd_user *u = before->items; u < before->items + before->count; u++)
+        if (pd_users_find(after, u->name) == NULL && !bytes_equal(u->name, spared) &&
+            !node_revoked_is_name_of_node(n, u->name))
+            entries[count++] = revocation_of_name(n, u->name);
+    err_t rc = count > 0 ? pd_revoke_all(n->pd, entries, count, e) : ERR_OK;
+    free(entries);
+    return rc;
 }
 
 /* ---- Commands ------------------------------------------------------------------------------- */
@@ -286,9 +298,10 @@ static bool revokes_sender(const struct node *n, const struct pd_revocation *ent
              (const char *)sender.address.data);
     if (entry->serial[0] != '\0')
         return tls_peer_has_shown(n->options.tls, address, entry->serial);
+    if (!bytes_equal(sender.name, BYTES(entry->name)))
+        return false;
     int64_t made = tls_certificate_made(n->options.tls, address);
-    return bytes_equal(sender.name, BYTES(entry->name)) && made != 0 &&
-           made <= to_tls_revocation(entry).until;
+    return made != 0 && made <= to_tls_revocation(entry).until;
 }
 
 err_t node_revoked_check_not_own(const struct node *n, const struct value *arguments, struct err *e)
@@ -504,17 +517,21 @@ NODE_CLUSTER_COMMAND(cert_import)
     const struct value *list = value_get(arguments, "revoked");
     value_put_map(ret);
     struct value *left_out = value_set_list(ret, "left_out");
+    size_t given = list != NULL && list->kind == VALUE_LIST ? list->count : 0, count = 0;
+    struct pd_revocation *entries = must_calloc(given + 1, sizeof *entries);
     err_t rc = ERR_OK;
-    for (size_t i = 0; rc == ERR_OK && list != NULL && list->kind == VALUE_LIST && i < list->count;
-         i++) {
-        struct pd_revocation entry;
-        rc = read_exported(n, &list->items[i], &entry, e);
-        if (rc == ERR_OK && !spare_stores(n, &entry))
+    for (size_t i = 0; rc == ERR_OK && i < given; i++) {
+        struct pd_revocation *entry = &entries[count];
+        rc = read_exported(n, &list->items[i], entry, e);
+        if (rc == ERR_OK && spare_stores(n, entry))
+            count++;
+        else if (rc == ERR_OK)
             value_put_text(value_add(left_out),
-                           entry.serial[0] != '\0' ? entry.serial : entry.name);
-        else if (rc == ERR_OK && !pd_revoked_covers(pd_revoked_get(n->pd), &entry))
-            rc = pd_revoke(n->pd, &entry, e);
+                           entry->serial[0] != '\0' ? entry->serial : entry->name);
     }
+    if (rc == ERR_OK)
+        rc = pd_revoke_all(n->pd, entries, count, e);
+    free(entries);
     *durable = true;
     node_pd_service_wake_all(n);
     return rc;

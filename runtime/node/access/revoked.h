@@ -38,8 +38,10 @@ MUST_USE err_t node_revoked_check_import(const struct node *n, const struct valu
                                          struct err *e);
 /* Returns true if a store or gateway has this name in its certificate. Call it on the PD leader. */
 bool node_revoked_is_name_of_node(const struct node *n, struct bytes name);
-/* Revokes the certificates that were made until now for a user who is being removed, as pd_revoke() does. Does nothing
- * if a node has that name. */
-MUST_USE err_t node_revoked_add_user(const struct node *n, struct bytes name, struct err *e);
+/* Revokes the certificates that were made until now for the users of `before` who are not in `after`, as
+ * pd_revoke_all() does. Leaves out the name `spared`, and names that a node has. */
+MUST_USE err_t node_revoked_add_users(const struct node *n, const struct pd_users *before,
+                                      const struct pd_users *after, struct bytes spared,
+                                      struct err *e);
 /* Makes this node refuse all certificates that it knows to be revoked, and tell those of users from those of nodes. */
 void node_revoked_apply(const struct node *n);

@@ -28,7 +28,7 @@ struct change_op {
     struct pd_change change;
     struct node *node;
     struct node_cluster_request *request;
-    struct pd_wait revocation; /* for user.remove */
+    struct pd_wait revocation; /* for a change that deletes users */
     struct buf what;           /* the command as text, for the audit record */
     struct buf imported;       /* for user.import: the users of the backup, as a pd.Users */
 };
@@ -226,22 +226,27 @@ static err_t check_creation(struct node *n, struct bytes name, struct err *e)
     return check_node_versions(n, e);
 }
 
-/* The first step of user.remove, so that no crash can leave certificates that a later user of this name would revive.
- * It tries the removal first: one that is refused must revoke nothing. */
+/* The first step of a change that deletes users, so that no crash can leave certificates that would work again. It
+ * tries the change first: one that is refused must revoke nothing. The caller keeps the certificate, without which the
+ * answer would not arrive. */
 static err_t revoke_certificates(struct node *n, const struct pd_change *c, struct err *e)
 {
-    struct pd_users users = { 0 };
-    err_t rc = pd_users_load(storage_system(n->store), &users, e);
+    struct pd_users before = { 0 }, after = { 0 };
+    struct bytes caller = c->is_trusted || c->is_local ? BYTES("") : c->by;
+    err_t rc = pd_users_load(storage_system(n->store), &before, e);
     if (rc == ERR_OK)
-        rc = pd_users_check_caller(&users, c, e);
+        rc = pd_users_load(storage_system(n->store), &after, e);
     if (rc == ERR_OK)
-        rc = pd_users_remove(&users, c->name, e);
-    pd_users_free(&users);
-    if (rc == ERR_OK && !c->is_trusted && bytes_equal(c->by, c->name))
+        rc = pd_users_apply(&after, c, e);
+    if (rc == ERR_OK && c->kind == PD_CHANGE_REMOVE && bytes_equal(caller, c->name))
         rc = err_set(e, ERR_FAILED_PRECONDITION,
                      "that is your own user, and you would be cut off before the answer: let "
                      "another administrator remove it");
-    return rc == ERR_OK ? node_revoked_add_user(n, c->name, e) : rc;
+    if (rc == ERR_OK)
+        rc = node_revoked_add_users(n, &before, &after, caller, e);
+    pd_users_free(&before);
+    pd_users_free(&after);
+    return rc;
 }
 
 static void revocation_saved(struct pd_wait *w)
@@ -251,10 +256,9 @@ static void revocation_saved(struct pd_wait *w)
         pd_users_change(op->node->users->writer, &op->change);
         return;
     }
-    op->change.rc =
-        err_set(&op->change.error, ERR_UNDETERMINED,
-                "the PD leader has changed. The user still exists, but its certificates "
-                "may be revoked: run the command again");
+    op->change.rc = err_set(&op->change.error, ERR_UNDETERMINED,
+                            "the PD leader has changed. No user was deleted, but certificates "
+                            "may be revoked: run the command again");
     change_ended(&op->change);
 }
 
@@ -290,6 +294,9 @@ void node_users_change(struct node *n, const struct value *arguments,
                             .is_dropped = is_dropped,
                             .done = change_ended };
     struct pd_change *c = &op->change;
+    /* `follows`: the users came from the same cluster, whose revocations say when each one was removed */
+    bool revokes = c->kind == PD_CHANGE_REMOVE || c->kind == PD_CHANGE_OPEN ||
+                   (c->kind == PD_CHANGE_IMPORT && !value_get_bool(arguments, "follows", false));
     err_t rc = ERR_OK;
     if (c->kind == PD_CHANGE_CREATE)
         rc = check_creation(n, c->name, &request->error);
@@ -305,7 +312,7 @@ void node_users_change(struct node *n, const struct value *arguments,
         rc = pd_check_version(n->pd, PD_VERSION_PROCEDURES, &request->error);
     if (rc == ERR_OK && c->kind != PD_CHANGE_NONE)
         rc = pd_paused_check_writes(n->pd, &request->error);
-    if (rc == ERR_OK && c->kind == PD_CHANGE_REMOVE)
+    if (rc == ERR_OK && revokes)
         rc = revoke_certificates(n, c, &request->error);
     if (rc != ERR_OK) {
         buf_free(&op->imported);
@@ -316,7 +323,7 @@ void node_users_change(struct node *n, const struct value *arguments,
     fill_record(op, command, arguments);
     n->users->changing += c->kind != PD_CHANGE_NONE;
     op->revocation.done = revocation_saved;
-    if (c->kind == PD_CHANGE_REMOVE)
+    if (revokes)
         pd_wait(n->pd, &op->revocation);
     else
         pd_users_change(n->users->writer, c);

@@ -16,6 +16,7 @@
 #include "pd/flags.h"
 #include "pd/stores.h"
 #include "pd/survival.h"
+#include "pd/users.h"
 
 /* ROWS_MAX is so large because scripts of the first release request up to that many regions at once, and never a second
  * page. With three peers each, that many regions fit into a script's memory. */
@@ -167,6 +168,9 @@ NODE_CLUSTER_COMMAND(stores)
         put_store(row, &view.stores[i]);
         if (value_get_bool(arguments, "round_trips", false))
             pd_stores_describe_round_trips(&view.stores[i], row);
+        if (value_get_bool(arguments, "users", false))
+            value_set_bool(row, "has_latest_users",
+                           pd_users_are_known_to(n->pd, view.stores[i].id));
     }
     return ERR_OK;
 }

@@ -9,7 +9,9 @@
 #include "base/buf.h"
 
 enum {
-    PD_REVOKED_MAX = 1000,
+    /* The row must fit into a log entry, and its JSON, with that of the users, into one admin request. */
+    PD_REVOKED_MAX = 10000,
+    PD_REVOKED_BYTES_MAX = 384 << 10,
     PD_REVOKED_NAME = 64,   /* bytes of a common name */
     PD_REVOKED_SERIAL = 40, /* digits */
 };
@@ -25,23 +27,17 @@ struct pd_revocation {
 /* {0} is empty. */
 struct pd_revoked {
     uint64_t version; /* a stamp, which grows with each change; 0: there was never a revocation */
-    struct pd_revocation *items;
+    struct pd_revocation *items; /* sorted by serial number, then by name */
     size_t count;
     bool unsaved;
 };
 
 void pd_revoked_free(struct pd_revoked *r); /* resets to {0} */
-/* Adds a revocation, or replaces the one with the same serial number or name. ERR_RESOURCE_EXHAUSTED: there are
- * PD_REVOKED_MAX already. */
-MUST_USE err_t pd_revoked_add(struct pd_revoked *r, const struct pd_revocation *one, struct err *e);
-/* Removes the revocation that has the serial number of `one`, or, if that is "", its name. ERR_NOT_FOUND: there is
- * none. */
-MUST_USE err_t pd_revoked_remove(struct pd_revoked *r, const struct pd_revocation *one,
-                                 struct err *e);
-/* Returns true if adding `one` would revoke no further certificate. */
-bool pd_revoked_covers(const struct pd_revoked *r, const struct pd_revocation *one);
 
 struct pd;
 /* Returns the PD leader's list, with changes that are not durable yet. */
 const struct pd_revoked *pd_revoked_get(const struct pd *pd);
 uint64_t pd_revoked_version(const struct pd *pd); /* of that list */
+/* Like pd_revoke(), for all of these or none. */
+MUST_USE err_t pd_revoke_all(struct pd *pd, const struct pd_revocation *items, size_t count,
+                             struct err *e);

@@ -68,7 +68,8 @@ TEST(a_node_keeps_the_list_for_its_next_start)
     struct buf file = { 0 };
     struct err e = { 0 };
     before.revoked.version = 7;
-    CHECK_OK(pd_revoked_add(&before.revoked, &anna, &e), e);
+    before.revoked.items = &anna;
+    before.revoked.count = 1;
     pd_metadata_put(&before, &file);
     CHECK_OK(pd_metadata_read(&after, buf_bytes(&file), &e), e);
     CHECK(after.revoked.version == 7 && after.revoked.count == 1);
@@ -83,25 +84,37 @@ TEST(a_node_keeps_the_list_for_its_next_start)
         buf_free(&part);
     }
     buf_free(&file);
-    pd_revoked_free(&before.revoked);
     pd_revoked_free(&after.revoked);
 }
 
-TEST(the_list_has_a_limit)
+/* Revokes `count` names of this length, in descending order. */
+static err_t revoke_many(struct fixture *r, unsigned count, int length, struct err *e)
 {
-    struct pd_revoked list = { 0 };
+    struct pd_revocation *all = calloc(count, sizeof *all);
+    for (unsigned i = 0; i < count; i++)
+        snprintf(all[i].name, sizeof all[i].name, "%0*u", length, count - i);
+    err_t rc = pd_revoke_all(r->pd, all, count, e);
+    free(all);
+    return rc;
+}
+
+TEST(a_change_that_exceeds_a_limit_revokes_nothing)
+{
+    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
     struct err e = { 0 };
-    char name[20];
-    for (unsigned i = 0; i < PD_REVOKED_MAX; i++) {
-        snprintf(name, sizeof name, "user%u", i);
-        struct pd_revocation one = by_name(name, 1);
-        CHECK_OK(pd_revoked_add(&list, &one, &e), e);
-    }
-    struct pd_revocation replacement = by_name("user7", 2), one_too_many = by_name("more", 1);
-    CHECK_OK(pd_revoked_add(&list, &replacement, &e), e);
-    CHECK_EQ(pd_revoked_add(&list, &one_too_many, &e), ERR_RESOURCE_EXHAUSTED);
+    struct pd_revocation later = by_name("00007", 2), one_too_many = by_name("more", 1);
+    fixture_run(r, 2 * SECOND);
+    CHECK_EQ(revoke_many(r, PD_REVOKED_MAX, PD_REVOKED_NAME, &e), ERR_RESOURCE_EXHAUSTED);
+    CHECK_EQ(pd_revoked_get(r->pd)->count, 0);
+    CHECK_OK(revoke_many(r, PD_REVOKED_MAX, /* length */ 5, &e), e);
+    CHECK_OK(pd_revoke(r->pd, &later, &e), e);
+    CHECK_EQ(pd_revoke(r->pd, &one_too_many, &e), ERR_RESOURCE_EXHAUSTED);
     CHECK_CONTAINS(e.msg, "flotilla cert unrevoke");
-    pd_revoked_free(&list);
+    CHECK_OK(revoke_many(r, /* count */ 9, /* length */ 5, &e), e); /* shortens no revocation */
+    change_leader(r);
+    CHECK_EQ(list_of(r, 2)->count, PD_REVOKED_MAX);
+    CHECK_EQ(list_of(r, 2)->items[6].time_ms, 2);
+    fixture_free(r);
 }
 
 TEST_MAIN()

@@ -11,6 +11,7 @@
 #include "codec.h"
 #include "base/utf8.h"
 #include "pd/metadata.h"
+#include "pd/users.h"
 #include "pd_int.h"
 
 static const struct {
@@ -272,6 +273,15 @@ uint64_t pd_users_put_if_changed(const struct mvcc *rows, uint64_t known, uint32
 static uint64_t send_users(struct pd *pd, uint64_t known, struct buf *out)
 {
     return pd_users_put_if_changed(pd->system.rows, known, pd_user_record.field, out);
+}
+
+bool pd_users_are_known_to(struct pd *pd, uint64_t store)
+{
+    const struct pd_store_status *s = pd_stores_find(&pd->stores, store);
+    struct buf unused = { 0 };
+    bool are_known = s != NULL && send_users(pd, s->users_version, &unused) == s->users_version;
+    buf_free(&unused);
+    return are_known;
 }
 
 static err_t receive_users(struct pd_metadata *m, const struct bytes *items, size_t count,

@@ -57,7 +57,7 @@ static void try_again(struct pd_user_writer *w, err_t rc, const struct err *e)
 /* Only administrators and trusted callers may change users. While there are no users, anybody may create the first one,
  * who becomes the administrator. This user must have the caller's own name: otherwise the caller would have no
  * rights afterwards. */
-err_t pd_users_check_caller(const struct pd_users *u, const struct pd_change *c, struct err *e)
+static err_t check_caller(const struct pd_users *u, const struct pd_change *c, struct err *e)
 {
     if (c->is_trusted || (c->is_local && u->count == 0))
         return ERR_OK;
@@ -125,8 +125,11 @@ static void remove_dropped_grants(struct pd_user *user, const struct pd_change *
     user->grant_count = kept;
 }
 
-static err_t change_users(struct pd_users *u, const struct pd_change *c, struct err *e)
+err_t pd_users_apply(struct pd_users *u, const struct pd_change *c, struct err *e)
 {
+    err_t rc = check_caller(u, c, e);
+    if (rc != ERR_OK)
+        return rc;
     for (size_t i = 0; i < u->count && c->is_dropped != NULL; i++)
         remove_dropped_grants(&u->items[i], c);
     switch (c->kind) {
@@ -182,9 +185,7 @@ static err_t make_batch(struct pd_user_writer *w, const struct pd_change *c, str
     if (c->kind != PD_CHANGE_NONE) {
         rc = pd_users_load(saved, &w->users, e);
         if (rc == ERR_OK)
-            rc = pd_users_check_caller(&w->users, c, e);
-        if (rc == ERR_OK)
-            rc = change_users(&w->users, c, e);
+            rc = pd_users_apply(&w->users, c, e);
         if (rc == ERR_OK)
             rc = put_users(w, &rows, e);
     }

@@ -49,9 +49,12 @@ struct pd_change {
     struct list node; /* private */
 };
 
-/* Checks whether the caller of a change may make it, as the writer will. */
-MUST_USE err_t pd_users_check_caller(const struct pd_users *users, const struct pd_change *c,
-                                     struct err *e);
+/* Checks the caller, and makes the change in `users`, as the writer will. After an error they are only good to be
+ * freed. */
+MUST_USE err_t pd_users_apply(struct pd_users *users, const struct pd_change *c, struct err *e);
+struct pd;
+/* Returns true if the last heartbeat of this store or gateway says that it has the latest users. */
+bool pd_users_are_known_to(struct pd *pd, uint64_t store);
 
 struct pd_user_writer;
 /* Creates a writer for the users. It needs a pd_system of its own, because a pd_system allows only one write at a time.

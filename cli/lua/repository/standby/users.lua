@@ -10,7 +10,7 @@ local saved_users = require 'restore.users'
 
 local users = {}
 
-local IMPORTING = 'importing' -- in place of the digest
+local IMPORTING, REPLACING = 'importing', 'replacing' -- in place of the digest, during a later import and during the first
 local NOT_IN_FORCE = 'the users of the first cluster are not in force, unless --without-users is what you want: '
 local OWN = 'the standby keeps its own users, and takes only the revocations of the first cluster: --users replaces them'
 
@@ -28,9 +28,11 @@ end
 ---@param s repository.Standby
 ---@param state repository.StandbyState?
 ---@return boolean
+---@return boolean are_imported  they are those of an earlier import
 local function may_replace(s, state)
   local last = state and state.users
-  return s.given.users ~= nil or last == IMPORTING or last ~= nil and last == 'of ' .. (digest() or '')
+  local are_imported = last == IMPORTING or last ~= nil and last == 'of ' .. (digest() or '')
+  return are_imported or last == REPLACING or s.given.users ~= nil, are_imported
 end
 
 --- Returns why the users cannot be put in force as they are, and the option that overrides this. Changes nothing.
@@ -79,13 +81,15 @@ function users.import(s, text, names)
   local unknown = saved_users.why_unknown(text)
   if unknown then return NOT_IN_FORCE .. unknown, true end
   if text == '' or not next(saved) and not state.users then return nil end
-  local is_own = not may_replace(s, state) and saved_users.in_cluster(saved) == 'own'
+  local replaces, are_imported = may_replace(s, state)
+  local is_own = not replaces and saved_users.in_cluster(saved) == 'own'
   local import = { users = saved, replace = not is_own or nil, only_revoked = is_own or nil, spare_sender = true }
   local refusal = saved_users.why_refused(import)
   if refusal then return NOT_IN_FORCE .. refusal, true end
   local old_password = not is_own and saved_users.keep_password(saved)
   if state.phase ~= 'promoting' then withhold_wildcards(saved) end
-  s.token:commit(not is_own and { users = IMPORTING } or nil)
+  import.follows = are_imported or nil
+  s.token:commit(not is_own and { users = are_imported and IMPORTING or REPLACING } or nil)
   import.standby_owner = s.token.name
   local result = saved_users.import(import, names)
   if not is_own then s.token:commit { users = 'of ' .. (digest() or '') } end
