@@ -16,7 +16,9 @@ const (
 	clusterIDSize   = 16
 )
 
-// A Config says how to connect. The zero value connects to 127.0.0.1:7700 without TLS.
+// A Config says how to connect. The zero value connects to 127.0.0.1:7700. If FLOTILLA_CERTS names a
+// directory, and neither CAFile, TLS nor NoTLS is set, Connect completes the fields for TLS and the
+// login as the command line does.
 type Config struct {
 	// Endpoints are some nodes or gateways of one cluster, each as "host:port" or "unix:/path". The
 	// client finds the other nodes by itself.
@@ -43,6 +45,8 @@ type Config struct {
 	// TLS is for certificates that are not in files. It turns TLS on, and needs RootCAs or CAFile. The
 	// client verifies nodes by their authority and NodeNames, not by their host names.
 	TLS *tls.Config
+	// NoTLS ignores FLOTILLA_CERTS.
+	NoTLS bool
 
 	// User and Password log in without a certificate. They need TLS.
 	User, Password string
@@ -51,25 +55,43 @@ type Config struct {
 // ConfigFromEnv returns the configuration that the command line takes from the environment:
 // FLOTILLA_ENDPOINT, FLOTILLA_CERTS, FLOTILLA_NODE_NAMES, FLOTILLA_USER and FLOTILLA_PASSWORD.
 func ConfigFromEnv() Config {
-	list := func(name string) []string {
-		return strings.FieldsFunc(os.Getenv(name), func(r rune) bool { return r == ',' })
-	}
-	cfg := Config{
-		Endpoints: list("FLOTILLA_ENDPOINT"),
-		NodeNames: list("FLOTILLA_NODE_NAMES"),
-		User:      os.Getenv("FLOTILLA_USER"),
-		Password:  os.Getenv("FLOTILLA_PASSWORD"),
-	}
+	cfg := Config{Endpoints: listFromEnv("FLOTILLA_ENDPOINT")}
+	cfg.loginFromEnv()
 	if dir := os.Getenv("FLOTILLA_CERTS"); dir != "" {
-		cfg.CAFile = filepath.Join(dir, "ca.crt")
-		if cfg.User == "" {
-			cfg.CertFile, cfg.KeyFile = filepath.Join(dir, "user.crt"), filepath.Join(dir, "user.key")
-		}
-		if _, err := os.Lstat(filepath.Join(dir, "ca.crl")); !os.IsNotExist(err) {
-			cfg.CRLFile = filepath.Join(dir, "ca.crl")
-		}
+		cfg.filesFrom(dir)
 	}
 	return cfg
+}
+
+func listFromEnv(name string) []string {
+	return strings.FieldsFunc(os.Getenv(name), func(r rune) bool { return r == ',' })
+}
+
+// loginFromEnv fills in NodeNames, and the User and Password unless there is a certificate.
+func (cfg *Config) loginFromEnv() {
+	if len(cfg.NodeNames) == 0 {
+		cfg.NodeNames = listFromEnv("FLOTILLA_NODE_NAMES")
+	}
+	if cfg.CertFile+cfg.KeyFile+cfg.User == "" {
+		cfg.User = os.Getenv("FLOTILLA_USER")
+	}
+	if cfg.Password == "" {
+		cfg.Password = os.Getenv("FLOTILLA_PASSWORD")
+	}
+}
+
+// filesFrom fills in the files that are not set from a directory of "flotilla cert user".
+func (cfg *Config) filesFrom(dir string) {
+	if absolute, err := filepath.Abs(dir); err == nil { // the program may change its directory later
+		dir = absolute
+	}
+	cfg.CAFile = filepath.Join(dir, "ca.crt")
+	if cfg.CertFile+cfg.KeyFile+cfg.User == "" {
+		cfg.CertFile, cfg.KeyFile = filepath.Join(dir, "user.crt"), filepath.Join(dir, "user.key")
+	}
+	if _, err := os.Lstat(filepath.Join(dir, "ca.crl")); cfg.CRLFile == "" && !os.IsNotExist(err) {
+		cfg.CRLFile = filepath.Join(dir, "ca.crl")
+	}
 }
 
 // complete checks the configuration and fills in its defaults. It returns the decoded ClusterID.
@@ -77,6 +99,11 @@ func (cfg *Config) complete() ([]byte, error) {
 	endpoints := cfg.Endpoints
 	if len(endpoints) == 0 {
 		endpoints = []string{defaultEndpoint}
+	}
+	isSocket := len(endpoints) == 1 && strings.HasPrefix(endpoints[0], "unix:")
+	if dir := os.Getenv("FLOTILLA_CERTS"); dir != "" && cfg.CAFile == "" && cfg.TLS == nil && !cfg.NoTLS && !isSocket {
+		cfg.loginFromEnv()
+		cfg.filesFrom(dir)
 	}
 	cfg.Endpoints = nil
 	for _, endpoint := range endpoints {

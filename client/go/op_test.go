@@ -376,7 +376,23 @@ func TestCloseEndsCallsAndGoroutines(t *testing.T) {
 	fails(t, c.Put(bg, "k", nil), "closed", ErrClosed)
 }
 
+func TestConfigIsCompletedFromTheEnvironment(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("FLOTILLA_CERTS", dir)
+	t.Setenv("FLOTILLA_USER", "ada")
+	cfg := Config{}
+	_, err := cfg.complete()
+	fails(t, err, dir+"/ca.crt", ErrInvalidArgument)
+	equal(t, []string{cfg.User, cfg.CertFile}, []string{"ada", ""})
+	for _, plain := range []Config{{NoTLS: true}, {Endpoints: []string{"unix:socket"}}} {
+		_, err = plain.complete()
+		must(t, err)
+		equal(t, plain.CAFile+plain.User, "")
+	}
+}
+
 func TestBadConfigs(t *testing.T) {
+	t.Setenv("FLOTILLA_CERTS", "")
 	for text, cfg := range map[string]Config{
 		"neither host:port":   {Endpoints: []string{"db1"}},
 		"negative":            {Timeout: -1},

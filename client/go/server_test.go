@@ -134,7 +134,7 @@ func configFor(servers ...*server) (cfg Config) {
 	for _, s := range servers {
 		cfg.Endpoints = append(cfg.Endpoints, s.address)
 	}
-	cfg.Timeout = time.Minute
+	cfg.Timeout, cfg.NoTLS = time.Minute, true
 	return cfg
 }
 

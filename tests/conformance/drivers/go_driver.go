@@ -105,9 +105,6 @@ func (d *driver) handle(ctx context.Context, r *request, out *reply) (err error)
 		}
 	case "connect":
 		cfg := flotilla.Config{CAFile: r.CAFile, CertFile: r.CertFile, KeyFile: r.KeyFile, User: r.User, Password: r.Password}
-		if r.CAFile == "" {
-			cfg = flotilla.ConfigFromEnv()
-		}
 		cfg.Endpoints, cfg.Namespace, cfg.ClusterID = strings.Split(r.Endpoints, ","), r.Namespace, r.ClusterID
 		d.db, err = flotilla.Connect(ctx, cfg)
 	case "get":
