@@ -6,16 +6,21 @@
  *   vault, prefix eu/                 not on store A       the name is used again and again
  *   copy-*                            as their origins
  *
+ * One run in three has instead a rule for the whole cluster, which may leave its regions too few stores; A is then B.
+ * Before each run, a second cluster is founded with such a rule in its folders, and `default` is written at once.
+ *
  * 1. No file of a store ever has the secret that is kept from it: no row, log entry, snapshot or pending write.
  * 2. Without faults, each kind of new namespace takes writes. */
 #include "side_int.h"
 
+#include <limits.h>
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "command.h"
 #include "fields/pdpb.h"
 
-enum { PLACES = 3, CREATIONS_MAX = 60, SEARCH_EVERY = 20 /* acts */ };
+enum { PLACES = 3, CREATIONS_MAX = 60, RULE_MAX = 200, SEARCH_EVERY = 20 /* acts */ };
 
 static const struct kind {
     const char *name;   /* gets a number if it ends with "-" */
@@ -36,6 +41,7 @@ static const char *const secrets[] = { "the secret of A", "the secret of B" };
 struct residency {
     struct side_load load;
     unsigned forbidden[2]; /* the nodes A and B */
+    bool has_cluster_rule;
     unsigned creations, acts;
     struct place {
         const struct kind *kind; /* NULL: it has no namespace */
@@ -73,17 +79,24 @@ static unsigned count_founders(const struct residency *s)
     return config->nodes - config->joiners;
 }
 
+static const char *print_rule(const char *scope, unsigned voters, unsigned forbidden,
+                              char ret[RULE_MAX])
+{
+    snprintf(
+        ret, RULE_MAX,
+        "return { scope = %s, voters = %u, may_hold = function(store) return store.id ~= %u end }",
+        scope, voters, forbidden + 1);
+    return ret;
+}
+
 static void add_rule(struct residency *s, struct value *files, const char *name, const char *scope,
                      unsigned secret)
 {
-    char text[200];
+    char text[RULE_MAX];
     struct value *file = value_add_map(files);
-    snprintf(
-        text, sizeof text,
-        "return { scope = %s, voters = %u, may_hold = function(store) return store.id ~= %u end }",
-        scope, count_founders(s) > 3 ? 3 : 2, s->forbidden[secret] + 1);
+    unsigned voters = count_founders(s) > 3 || s->has_cluster_rule ? 3 : 2;
     value_set_text(file, "name", name);
-    value_set_text(file, "text", text);
+    value_set_text(file, "text", print_rule(scope, voters, s->forbidden[secret], text));
 }
 
 /* Runs the cluster until the command has ended. The caller frees it. */
@@ -107,7 +120,9 @@ static void push(struct residency *s, bool with_rules)
         if (!is_pushed) {
             struct value *files = value_set_list(arguments, "files");
             value_set_bool(arguments, "loosen_rules", true);
-            if (with_rules) {
+            if (with_rules && s->has_cluster_rule) {
+                add_rule(s, files, "rules/all.lua", "nil", 0);
+            } else if (with_rules) {
                 add_rule(s, files, "rules/orders.lua", "{ namespace = 'shop-*', table = 'orders' }",
                          1);
                 add_rule(s, files, "rules/tenants.lua", "{ namespace = 'tenant-*' }", 0);
@@ -125,6 +140,74 @@ static void push(struct residency *s, bool with_rules)
         side_fail(&s->load, "without faults, a push does not come into force");
 }
 
+/* ---- A cluster that is founded with a rule ------------------------------------------------------------------- */
+
+struct first_write {
+    struct sim_client_op op;
+    bool runs;
+};
+
+static void first_write_ended(struct sim_client_op *op)
+{
+    container_of(op, struct first_write, op)->runs = false;
+}
+
+/* Writes to `default` until that succeeds. At first nodes crash, and one may start late. */
+static bool write_first_secret(struct sim_cluster *c, struct prng *prng)
+{
+    struct first_write w = { .op.code = UINT_MAX };
+    unsigned nodes = sim_cluster_config(c)->nodes;
+    uint64_t began = sim_cluster_now(c), late = prng_chance(prng, 1, 3) ? 30 * SECOND : 0;
+    for (unsigned i = late != 0; i < nodes; i++)
+        (void)!sim_cluster_start(c, i, &(struct err){ 0 }); /* else it starts later */
+    if (late != 0)
+        sim_cluster_keep_down(c, 0);
+    while (w.runs || (w.op.code != ERR_OK && sim_cluster_now(c) - began < 180 * SECOND)) {
+        if (!w.runs) {
+            w = (struct first_write){ .op = { .kind = SIM_CLIENT_PUT,
+                                              .key = BYTES("eu/1"),
+                                              .value = BYTES(secrets[0]),
+                                              .timeout_ns = SECOND,
+                                              .done = first_write_ended },
+                                      .runs = true };
+            sim_client_send(sim_cluster_client(c, 0), &w.op);
+        }
+        if (sim_cluster_now(c) - began < 5 * SECOND && prng_chance(prng, 1, 150))
+            sim_cluster_crash(c, (unsigned)prng_below(prng, nodes), SIM_CRASH_RANDOM, SECOND);
+        if (late != 0 && sim_cluster_now(c) - began > late) {
+            sim_cluster_allow_restart(c, 0);
+            late = 0;
+        }
+        sim_cluster_run(c, 10 * MS);
+    }
+    return w.op.code == ERR_OK;
+}
+
+static void check_founding(struct side_load *load, struct prng *prng)
+{
+    char rule[RULE_MAX];
+    unsigned nodes = 3 + (unsigned)prng_below(prng, 2), forbidden = (unsigned)prng_below(prng, 3);
+    struct sim_cluster *c = sim_cluster_new(&(struct sim_cluster_config){ .seed = prng_u64(prng),
+                                                                          .nodes = nodes,
+                                                                          .clients = 1,
+                                                                          .scripts = true,
+                                                                          .needs_consent = true });
+    print_rule(prng_chance(prng, 1, 2) ? "nil" : "{ prefix = 'eu/' }", /* voters */ 3, forbidden,
+               rule);
+    for (unsigned i = 0; i < nodes; i++) {
+        strcpy(sim_cluster_node_config(c, i)->policy.lua_dir, "/policy");
+        must(sim_cluster_write_file(c, i, "/policy/rules/r.lua", BYTES(rule), &(struct err){ 0 }));
+    }
+    if (!write_first_secret(c, prng))
+        side_fail(load, "a cluster that was founded with a rule takes no writes");
+    sim_cluster_run(c, SECOND);
+    if (sim_disk_contains(sim_cluster_disk(c, forbidden), BYTES(secrets[0])))
+        side_fail(
+            load,
+            "a cluster that was founded with a rule has written to the store that it forbids");
+    sim_cluster_free(c);
+}
+
 void side_loads_add_residency(struct side_loads *all)
 {
     struct residency *s = residency_of(all->loads[SIDE_RESIDENCY]);
@@ -135,6 +218,11 @@ void side_loads_add_residency(struct side_loads *all)
     }
     for (unsigned i = 0; i < 2; i++)
         s->forbidden[i] = (unsigned)prng_below(&s->load.prng, count_founders(s));
+    struct prng prng = prng_fork(&s->load.prng, 1);
+    s->has_cluster_rule = prng_chance(&prng, 1, 3);
+    if (s->has_cluster_rule)
+        s->forbidden[1] = s->forbidden[0];
+    check_founding(&s->load, &prng);
     push(s, /* with_rules */ true);
 }
 
