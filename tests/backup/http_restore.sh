@@ -31,6 +31,15 @@ run 0 "$f" restore "$tmp/backup"
 errs '"http-idempotency-records" exists, and keeps its own rows'
 run 0 "$f" kv get -n shop n
 is 1
+
+case_of 'a write from before a drop and a restore is not done again'
+run 0 adds first && says 'before the namespace was restored'
+run 0 adds third && says '"sum":"2"'
+
+case_of 'but a new namespace of that name has used no keys'
+run 0 "$f" namespace drop shop --yes
+run 0 "$f" namespace create shop --mode txn
+until_says '"sum":"1"' adds third
 run 0 "$f" namespace list
 [[ $out != *restoring* ]] || failed "a temporary namespace is left: $out"
 

@@ -36,6 +36,7 @@
 #include "net/method.h"
 #include "net/status.h"
 #include "parts.h"
+#include "pd/version.h"
 
 #define QUEUED_MAX_NS (10 * SECOND) /* a query that has waited longer gets 503 */
 
@@ -516,6 +517,11 @@ static err_t check_access(struct http_call *call, struct storage_namespace *ns, 
         s->record_ns = own.records;
         s->pointer.ns = own.pointers;
         s->pointer.is_needed = own.pointers < own.records;
+        if (!s->pointer.is_needed && node_pd_client_version(n->pd_client) >= PD_VERSION_REWINDS)
+            s->pointer.name = call->namespace_name;
+        s->pointer.is_restored =
+            pd_rewinds_find(&node_pd_client_metadata(n->pd_client)->rewinds, call->data.ns).leap !=
+            0;
     }
     return rc;
 }

@@ -143,6 +143,20 @@ static void use_pointer_as_record(struct http_steps *s)
     s->state = STEP_LOOK;
 }
 
+/* The second line of the key has the id of the namespace. */
+static void name_pointer(struct http_steps *s)
+{
+    const uint8_t *key = s->pointer.key.data, *end = key + s->pointer.key.len;
+    set_buf(&s->pointer.row, buf_bytes(&s->pointer.key));
+    if (s->pointer.name == NULL)
+        return;
+    const uint8_t *id = memchr(key, '\n', (size_t)(end - key)),
+                  *user = memchr(id + 1, '\n', (size_t)(end - id - 1));
+    s->pointer.row.len = (size_t)(id - key);
+    must_printf(&s->pointer.row, "\n=%s", s->pointer.name);
+    must_append(&s->pointer.row, bytes_from(user, (size_t)(end - user)));
+}
+
 void http_steps_begin(struct http_steps *s, const struct http_moment *now)
 {
     uint8_t ns[4];
@@ -152,6 +166,7 @@ void http_steps_begin(struct http_steps *s, const struct http_moment *now)
     } else if (s->record_ns == 0) {
         use_pointer_as_record(s);
     } else {
+        name_pointer(s);
         store_u32_be(ns, s->data->ns);
         must_append(&s->record_key, bytes_from(ns, sizeof ns));
         must_append(&s->record_key, buf_bytes(&s->data->first_key));
@@ -474,7 +489,7 @@ static void put_pointer(const struct http_steps *s, struct buf *out)
     pb_append_bytes(&value, FINGERPRINT, bytes_from(fingerprint.bytes, DIGEST_SIZE));
     pb_append_bytes(&value, RESPONSE, buf_bytes(&result));
     pb_append_bytes(&value, POINTS_TO, buf_bytes(&s->record_key));
-    put_row(s->pointer.ns, &s->pointer.key, &value, &s->pointer.version, out);
+    put_row(s->pointer.ns, &s->pointer.row, &value, &s->pointer.version, out);
     buf_free(&result);
     buf_free(&value);
 }
@@ -492,6 +507,12 @@ static void take_pointer(struct http_steps *s, struct bytes row)
         s->state = bytes_equal(to, buf_bytes(&s->record_key)) ? STEP_LOOK : STEP_LOOK_AT_OTHER;
 }
 
+static bool has_same_namespace(const struct http_steps *s)
+{
+    return bytes_starts_with(buf_bytes(&s->pointer.other),
+                             bytes_from(s->record_key.data, sizeof s->data->ns));
+}
+
 /* A pointer is never deleted, because a copy of its request may rely on it. One without a record is replaced. */
 static enum http_step answer_for_pointer(struct http_steps *s, const struct http_moment *now,
                                          struct bytes response)
@@ -499,10 +520,16 @@ static enum http_step answer_for_pointer(struct http_steps *s, const struct http
     err_t rc = net_status_of(response).code;
     struct bytes row = pb_last(response, PB_TXN_READ_RESPONSE_ROWS).bytes;
     bool may_retry = now->may_retry && (s->pointer.is_needed || now->elapsed_ms < HTTP_POINTER_MS);
+    bool has_other = rc == ERR_OK && s->state == STEP_LOOK_AT_OTHER && row.len > 0;
     if (rc == ERR_OK && s->state == STEP_LOOK_AT_POINTER) {
         take_pointer(s, row);
-    } else if (rc == ERR_OK && s->state == STEP_LOOK_AT_OTHER && row.len > 0) {
+    } else if (has_other && has_same_namespace(s)) {
         return refuse_other_request(s);
+    } else if (has_other && s->pointer.is_restored) {
+        set_error(s, ERR_UNDETERMINED,
+                  "this Idempotency-Key was used before the namespace was restored, so the backup "
+                  "may have had the write: read the keys, and take a new one if it is missing");
+        return HTTP_STEP_DONE;
     } else if (rc == ERR_OK) {
         s->state = s->state == STEP_POINT ? STEP_LOOK : STEP_POINT;
     } else if (rc == ERR_CONFLICT && now->may_retry) {
@@ -607,7 +634,7 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
     }
     if (s->state <= STEP_LOOK) {
         bool is_pointer = s->state == STEP_LOOK_AT_POINTER;
-        const struct buf *key = is_pointer              ? &s->pointer.key
+        const struct buf *key = is_pointer              ? &s->pointer.row
                                 : s->state == STEP_LOOK ? &s->record_key
                                                         : &s->pointer.other;
         PB_ENCODE(out, PB(KeyRequest, .namespace_id = is_pointer ? s->pointer.ns : s->record_ns,
@@ -682,6 +709,7 @@ void http_steps_end(struct http_steps *s)
 void http_steps_free(struct http_steps *s)
 {
     buf_free(&s->pointer.key);
+    buf_free(&s->pointer.row);
     buf_free(&s->pointer.other);
     buf_free(&s->record_key);
     buf_free(&s->extra);

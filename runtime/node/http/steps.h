@@ -23,6 +23,9 @@
  *
  *   POINT --there is a row--> LOOK_AT_POINTER --to another record--> LOOK_AT_OTHER --there is none--> POINT
  *
+ * A restore gives a namespace another id, and so its writes other records. From cluster version 8 on, the key of a
+ * pointer has the name of the namespace instead. So a repeat finds the old record, and is not done again.
+ *
  * A write goes on without its pointer if that is out of reach. Before cluster version 5 the row of the pointer was the
  * record itself. A write that finds such a record uses it, so it must not go on while there may be any. */
 #pragma once
@@ -50,9 +53,12 @@ struct http_steps {
     struct {
         struct buf key; /* empty: the request has no idempotency key */
         uint32_t ns;
+        const char *name;     /* of the request's namespace; NULL: the row has the key above */
+        bool is_restored;     /* that namespace may have writes of an earlier one with this name */
         bool is_needed;       /* the row may be a record */
         bool is_out_of_reach; /* also set by the steps; of no account if it is needed */
         uint64_t version;     /* the rest is not for the caller. 0: there is no row */
+        struct buf row;       /* its key */
         struct buf other;     /* the key of the record to which it points */
     } pointer;
 
