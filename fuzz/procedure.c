@@ -77,6 +77,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     if (in.len > 0) {
         script_app_wrap_operands(in, &first);
         FUZZ_CHECK(first.len >= in.len);
+        script_app_wrap_lists(in, &first);
+        FUZZ_CHECK(first.len >= in.len);
     }
     buf_free(&first);
     buf_free(&second);

@@ -100,6 +100,10 @@ function jobs.delete_range(tx, name, options)
   record.key(name)
   check_options(options)
   if options.each ~= nil then error('jobs.delete_range takes no `each`: use jobs.start', 0) end
+  if not options.prefix and not (options.from and options.to) then
+    native.report_mistake('jobs.delete_range has no prefix and only one bound, so it would delete up to an end of the namespace: '
+      .. "if you mean that, add prefix = ''")
+  end
   return start(tx, name, setmetatable({ each = '.delete' }, { __index = options }))
 end
 

@@ -92,6 +92,12 @@ function native.copy_of_states(known) end
 ---@param text string
 function native.warn(text) end
 
+--- The same, but in a strict app it raises an error.
+---@param text string
+function native.report_mistake(text) end
+
+native.nils = nil ---@type table<table, any>  the last key at which an argument, or a list in the source, has had a nil
+
 --- Returns `text`, which is data for an error message. Only the caller sees it: the log and the status hide it.
 ---@param text string  in the message, a space must precede it
 ---@return string

@@ -8,7 +8,7 @@ add_layer(script USES base env pd txn LINKS PkgConfig::luajit PkgConfig::openssl
   TEST_LINKS PkgConfig::luajit
   TEST_USES sim_world uv
   FACE app/app.h app/app_settings.h sandbox/direct_call.h program.h console/render.h console/verb.h periodic.h policy/report.h script.h stop.h merge.h shard.h policy/why.h policy/flaws.h app/declared.h
-  SOURCES app/app_settings.c app/revision.c app/rounded.c
+  SOURCES app/app_settings.c app/nils.c app/revision.c app/rounded.c
           app/app.c app/budget.c app/globals.c app/i64.c app/json.c app/plain_sets.c app/redis.c app/replies.c app/tx.c app/values.c
           app/bits.c app/blocks.c app/records.c app/hyperloglog.c app/library.c app/digits.c app/mistakes.c sandbox/lexer.c
           console/admin.c policy/bundle.c policy/check.c console/api.c namespace_function.c host.c periodic.c policy/last_good.c sandbox/limit.c policy/lint.c policy/view_objects.c sandbox/marshal.c merge.c merge_check.c sandbox/pairs_order.c policy/params.c sandbox/pattern.c policy/policy.c program.c console/readable.c console/render.c policy/rules.c policy/sample_view.c

@@ -152,7 +152,8 @@ describe('an app without a value for exact_numbers', function()
     "tx:put('account/' .. x, 'ada')", "tx:put('sum', tostring(x))", "tx:add('visits/' .. -x .. 7, 1)", "tx:delete(('a/%s'):format(x))",
     "tx:put('k', json.encode { id = table.concat { 1, x }, text = ('long'):rep(100) })", "pcall(tx.put, tx, 'a' .. x, '')",
     "tx:schedule('k', 1, 'p', 'a' .. x)", "tx:cancel('a' .. x)", "tx:touch('a' .. x, 5)", "tx:expire('a' .. x)",
-    "tx:put('at/' .. 1767225600.123456, '')",
+    "tx:put('at/' .. 1767225600.123456, '')", "tx:put('at/' .. 1767225600.00002, '')", "tx:put('k', '1.5 12' .. 1767225600.123456 .. 7)",
+    "tx:put('k', tostring(2 / 3))", "tx:put('k', tostring(1e-7 / 3))",
   } do
     it('fails in ' .. body, function()
       local app = old_app("tx:put('before', '') " .. body)
@@ -169,10 +170,10 @@ describe('an app without a value for exact_numbers', function()
   end)
 
   it('keeps its keys, and stores any text of a caller', function()
-    local app = old_app "log(2 ^ 60, 1 / 3) tx:put('a/' .. x, 'b' .. x .. ' ' .. 2 / 3)"
+    local app = old_app "log(2 ^ 60, 1 / 3) tx:put('a/' .. x, 'b' .. x .. ' ' .. 123456.78 + 0.1)"
     for _, x in ipairs { 1e15, '2e+15', '4.0001234123412e+15', 99999999999999, 0.1 + 0.2, 2.5 } do
       app:call('p', x)
-      assert.equal('b' .. x .. ' 0.66666666666667', app:get('a/' .. x))
+      assert.equal('b' .. x .. ' 123456.88', app:get('a/' .. x))
     end
   end)
 
@@ -186,6 +187,36 @@ describe('an app without a value for exact_numbers', function()
     app:put('a/4.0001234123412e+15', 'old')
     assert.equal('old', app:call('p', ID))
     assert.is_true(app:call('p', 'a/4.0001234123412e+15'))
+  end)
+end)
+
+describe('tonumber()', function()
+  local BIG = '9007199254740993'
+
+  it('fails instead of rounding a whole number', function()
+    for _, text in ipairs { BIG, ' -' .. BIG .. ' ', '0x20000000000001', '18446744073709551615', ('7'):rep(50) } do
+      fails(function() app_of 'return tonumber(x)':call('p', text) end, 'p.lua:%d: .*use i64%(text%)')
+    end
+    fails(function() app_of 'return tonumber(x, 16)':call('p', '20000000000001') end, 'would round')
+    fails(function() old_app "tx:put('k', msgpack.encode(tonumber(x)))":call('p', BIG) end, 'would round')
+  end)
+
+  it('reads what a number can hold, and what is written as an approximation', function()
+    local app = app_of "return ('%.0f'):format(tonumber(x))"
+    for text, read in pairs { ['9007199254740992'] = '9007199254740992', ['-01152921504606846976'] = '-1152921504606846976',
+      ['0x20000000000002'] = '9007199254740994', ['9.007199254740993e15'] = '9007199254740992' } do
+      assert.equal(read, app:call('p', text))
+    end
+    assert.same({ BIG, true }, { app_of "return '' .. i64(x), x + 0 == 2 ^ 53":call('p', BIG) })
+  end)
+
+  it('rounds if exact_numbers is false, in a reader of an old app, and in the scripts of Redis', function()
+    assert.is_true(app_of('return tonumber(x) == 2 ^ 53', OFF):call('p', BIG))
+    local reader = 'return { read_only = true, run = function(_, x) return tonumber(x) == 2 ^ 53 end }'
+    assert.is_true(sim.app({ ['procedures/p.lua'] = reader }, { cluster_version = 4 }):call('p', BIG))
+    fails(function() sim.app { ['procedures/p.lua'] = reader }:call('p', BIG) end, 'would round')
+    local redis = sim.app(files_of '', { mode = 'redis' })
+    assert.equal(':1\r\n', (redis:call('.redis', nil, { 'EVAL', 'return tonumber(ARGV[1]) == 2 ^ 53', '0', BIG })))
   end)
 end)
 
@@ -256,6 +287,15 @@ describe('a likely mistake', function()
       assert.matches('^warning: procedures/' .. message .. '[^\n]*$', table.concat(old.warnings, '\n'))
     end)
   end
+
+  it('fails a delete that a nil has left open at one end', function()
+    for _, call in ipairs { 'tx:delete_range(%s)', "require('flotilla.jobs').delete_range(tx, 'j', %s)" } do
+      for _, range in ipairs { "{ from = 'a', to = x }", "{ prefix = x, to = 'z' }" } do
+        fails(function() app_of(call:format(range)):call 'p' end, "only one bound.*prefix = ''")
+      end
+      assert.is_true(app_of(call:format "{ prefix = '', from = 'a' }"):call 'p')
+    end
+  end)
 
   it('is not seen in what is meant', function()
     assert.is_nil(app_of "tx:put('k', 'v') return nil":call 'p')

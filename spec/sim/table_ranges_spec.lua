@@ -4,7 +4,7 @@ local sim = require 'flotilla.sim'
 local TABLES = [[
 return require('flotilla.tables').define {
   issues = { key = { 'tenant', 'id' }, fields = { tenant = 'string', id = 'integer', state = 'string' },
-             indexes = { by_state = { 'tenant', 'state' }, by_id = { 'id' } } },
+             indexes = { by_state = { 'tenant', 'state' }, by_id = { 'id' }, by_all = { 'tenant', 'state', 'id' } } },
   words = { key = { 'word' }, fields = { word = 'string', count = 'integer' }, indexes = { count = { 'count' } } },
 }]]
 
@@ -91,5 +91,48 @@ describe('a range without a value', function()
     fails('explicit_ranges in app.settings.lua needs cluster version 6', sim.app, files, { cluster_version = 5 })
     files['app.settings.lua'] = 'return { exact_numbers = true } -- no explicit_ranges'
     assert.is_true(sim.app(files, { cluster_version = 5 }):call 'p')
+  end)
+end)
+
+describe('a nil at the end of a range', function()
+  it('is an error, however the list is written', function()
+    local run = open()
+    for _, body in ipairs {
+      "db.issues.by_state:range(tx, { 'north', x })", "db.issues.by_state:count(tx, { limit = 5, 'north'; x, })",
+      "local range = { 'north', ({}).state, reverse = true } db.issues.by_state:range(tx, range)",
+      "db.issues.by_state:range(tx, { 'north', (function() local a, b = x, 1 return a end)(), from = 'c' })",
+      "local function page(range) return db.issues.by_state:range(tx, range) end page\n{ 'north', x }",
+      "db.issues.by_state:range(tx, { 'nor' .. 'th', x and 'a' .. x })",
+    } do
+      fails('has nil for state', run, body)
+    end
+    fails('issues:range has nil for id', run, "db.issues:range(tx, { 'north', tonumber(x) })")
+    fails('has nil for id', run, "db.issues.by_all:range(tx, { 'north', from = { 'open', x } })")
+  end)
+
+  it('is allowed with `all`, or if explicit_ranges is false', function()
+    assert.equal(5, open() "return db.issues.by_state:count(tx, { 'north', x, all = true })")
+    assert.equal(5, open 'return { explicit_ranges = false }' "return db.issues.by_state:count(tx, { 'north', x })")
+  end)
+
+  it('is not seen in a list that is merely short, and changes no other list', function()
+    local run = open()
+    assert.equal(5, run("return db.issues.by_state:count(tx, { x, [ 'limit' ] = nil, from = nil })", 'north'))
+    assert.equal(5, run "return db.issues.by_state:count(tx, { 'north', unpack {} })")
+    assert.equal(5, run "return (function(...) return db.issues.by_state:count(tx, { 'north', ... }) end)()")
+    assert.same({ '[[1],[1,2,3],[[7]]]', 7 }, { run([[
+      local function three() return 1, 2, 3 end
+      local function first(list) return function(more) return list[1] or more end end
+      local nested = { { x } }
+      (log)(nested)
+      return json.encode { { 1, nested.absent }, { three() }, nested }, first { x } (1)]], 7) })
+  end)
+end)
+
+describe('an update without changes', function()
+  it('is an error, unless it sets the expiry', function()
+    local run = open()
+    fails('issues:update has no changes', run, "db.issues:update(tx, { 'north', 2 }, { state = x })")
+    assert.equal('open', run "return db.issues:update(tx, { 'north', 2 }, {}, { ttl_ms = 5000 }).state")
   end)
 end)

@@ -72,8 +72,10 @@ function fields.check(t, name, x)
   local kind = t.fields[name]
   if kind and fields.allows[kind](x) then return end
   if not kind then error(('%s has no field %s: check the name, or add it to tables.lua'):format(t.name, fields.show(name)), 0) end
-  local is_digits = type(x) == 'string' and tonumber(x) and fields.allows[kind](tonumber(x))
-  error(fields.mismatch(t.name .. '.' .. name, kind, x) .. (is_digits and ': use tonumber(), or flotilla call --json' or ''), 0)
+  local is_long = type(x) == 'string' and #x > 15 and x:find '^%-?%d+$' -- tonumber() may refuse it
+  local number = type(x) == 'string' and (is_long and 0 or #x <= 15 and tonumber(x))
+  local advice = number and fields.allows[kind](number) and (': use %s(), or flotilla call --json'):format(is_long and 'i64' or 'tonumber')
+  error(fields.mismatch(t.name .. '.' .. name, kind, x) .. (advice or ''), 0)
 end
 
 return fields

@@ -73,6 +73,19 @@ local function check_is_meant(order, call, range)
   native.warn(text)
 end
 
+-- A nil at the end of a list, as in { tenant, user }, would widen the range too.
+---@param order flotilla.TableOrder
+---@param call string
+---@param skipped integer  fields before those of the list
+---@param values any[]
+---@param count integer
+local function check_is_whole(order, call, skipped, values, count)
+  local lost, name = native.nils[values], order.fields[skipped + count + 1]
+  if type(lost) ~= 'number' or lost <= count or not name or not native.explicit_ranges then return end
+  native.report_mistake(('%s has nil for %s, so it reads the rows of every %s: give a value, or write all = true if you mean that')
+    :format(call, name, name))
+end
+
 -- Without a cursor there is one result, so that `return db.users:count(tx, range)` gives the caller just a number.
 ---@param list any[]
 ---@param after string?
@@ -101,10 +114,12 @@ local function scan_of(order, method, range)
   local call = order.path .. ':' .. method
   local count = check_range(call, range)
   if count == 0 then check_is_meant(order, call, range) end
+  if count > 0 and range.all ~= true then check_is_whole(order, call, 0, range, count) end
   local prefix = order.prefix .. encode_values(order, 0, range, count)
   local function bound(given, open)
     if given == nil then return prefix .. open end
     local values = type(given) == 'table' and given or { given }
+    if range.all ~= true then check_is_whole(order, call, count, values, #values) end
     return prefix .. encode_values(order, count, values, #values)
   end
   local scan = { from = bound(range.from, ''), to = bound(range.to, '\255'), limit = range.limit, reverse = range.reverse }

@@ -196,6 +196,21 @@ function rows.put(tx, t, row, expiry)
   write(tx, t, id, old, new, expiry)
 end
 
+-- A caller's null arrives as nil. It may mean "remove the field" or "keep it", so only the procedure can decide.
+---@param t flotilla.TableSchema
+---@param changes table
+---@param expiry flotilla.TxExpiry?
+local function check_changes(t, changes, expiry)
+  local lost = native.nils[changes]
+  if lost ~= nil and changes[lost] == nil then
+    native.report_mistake(("%s:update would ignore the caller's null for %s: leave the field out to keep it; to remove it, set it to "
+      .. 'json.null, which json.decode() makes of a null'):format(t.name, fields.show(lost)))
+  elseif expiry == nil and next(changes) == nil then
+    native.report_mistake(('%s:update has no changes, because a nil is none: write `value or json.null` to remove a field, '
+      .. 'or skip the update'):format(t.name))
+  end
+end
+
 ---@param tx flotilla.Tx
 ---@param t flotilla.TableSchema
 ---@param which any  the key; a list if it has several fields
@@ -206,6 +221,7 @@ function rows.update(tx, t, which, changes, expiry)
   if type(changes) ~= 'table' then
     error(('write %s:update(tx, key, { field = value }); a key of several fields is a list'):format(t.name), 0)
   end
+  check_changes(t, changes, expiry)
   local id = type(which) == 'table' and id_of(t, unpack(which)) or id_of(t, which)
   local key = t.prefix .. id
   local value = tx:get(key)

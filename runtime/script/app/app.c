@@ -552,7 +552,7 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     call->instructions = s->instructions;
     lua_settop(s->L, DESCRIBE);
     forget_modules(app);
-    script_app_forget_rounded(app);
+    map_free(&app->rounded);
     app->run.call = NULL;
     s->assured = 0;
     if (app->text.cap > SCRIPT_APP_VALUES_MAX)
@@ -583,12 +583,21 @@ static int compile(lua_State *L, struct script_app *app, const struct file *file
     const char *chunk = lua_pushfstring(L, "@%s", file->name);
     struct bytes text = buf_bytes(&file->text);
     int status = script_sources_compile(L, text, chunk);
-    if (status != 0 || app->state->spell == NULL || text.len == 0)
+    bool wraps_lists = app->has_tables && app->is_strict &&
+                       app->settings[SCRIPT_APP_EXPLICIT_RANGES] != SCRIPT_APP_OFF;
+    if (status != 0 || (app->state->spell == NULL && !wraps_lists) || text.len == 0)
         return status;
     lua_pop(L, 1);
     (void)!utf8_check_text(&text, NULL); /* skips a byte order mark */
-    script_app_wrap_operands(text, &app->text);
-    return script_sources_compile(L, buf_bytes(&app->text), chunk);
+    if (wraps_lists) {
+        script_app_wrap_lists(text, &app->packed);
+        text = buf_bytes(&app->packed);
+    }
+    if (app->state->spell != NULL) {
+        script_app_wrap_operands(text, &app->text);
+        text = buf_bytes(&app->text);
+    }
+    return script_sources_compile(L, text, chunk);
 }
 
 static int l_prepare(lua_State *L)
@@ -598,6 +607,7 @@ static int l_prepare(lua_State *L)
     if (settings != NULL)
         app->files->settings_version = script_app_read_settings(L, app, buf_bytes(&settings->text));
     app->is_strict = app->files->is_strict;
+    app->has_tables = script_app_files_have_tables(app->files);
     if (app->settings[SCRIPT_APP_EXACT_NUMBERS] == SCRIPT_APP_ON)
         app->state->spell = script_app_spell;
     else if (app->settings[SCRIPT_APP_EXACT_NUMBERS] == SCRIPT_APP_UNSET)

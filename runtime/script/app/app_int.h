@@ -29,6 +29,7 @@ struct script_app {
         int tx, entries;
         int library, sealed_library; /* module's name -> what it has returned; its sealed copy */
         int library_globals;
+        int nils;              /* a table -> the key at which it has lost a nil (nils.c) */
         int trusted_globals;   /* of lua/redis */
         int redis, redis_call; /* SCRIPT_APP_REDIS, and what runs redis.call(); 0: not loaded */
     } refs;                    /* in the registry */
@@ -38,8 +39,8 @@ struct script_app {
     struct buf packed, text;
     enum script_app_choice settings[SCRIPT_APP_SETTING_COUNT];
     bool is_strict; /* see app_settings.h */
-    struct map
-        rounded[2]; /* hashes of the run's rounded texts: of fractions, and of large numbers */
+    bool has_tables;
+    struct map rounded; /* hashes of the run's rounded texts */
 
     struct script_app_run {
         struct script_app_call *call; /* NULL: the files are being loaded */
@@ -125,10 +126,17 @@ void script_app_refuse_rounded(lua_State *L, struct script_app *app, struct byte
 static inline void script_app_check_digits(lua_State *L, struct script_app *app, struct bytes key,
                                            struct bytes value)
 {
-    if (app->rounded[false].count + app->rounded[true].count > 0)
+    if (app->rounded.count > 0)
         script_app_refuse_rounded(L, app, key, value);
 }
-void script_app_forget_rounded(struct script_app *app);
+
+/* ---- nils.c ---- */
+
+/* Adds a global to the table on top of the stack. */
+void script_app_nils_open(lua_State *L, struct script_app *app);
+void script_app_note_nil(lua_State *L, int table, int key); /* indexes from the bottom */
+/* Replaces `out` with a source that compiles like `text`, and whose lists note a nil at their end. */
+void script_app_wrap_lists(struct bytes text, struct buf *out);
 
 /* ---- duplicate.c ---- */
 

@@ -192,8 +192,7 @@ void script_app_wrap_operands(struct bytes text, struct buf *out)
     struct token t;
     r.at = r.levels;
     buf_clear(out);
-    while (l.at < l.end && text.data[0] == '#' && *l.at != '\n' && *l.at != '\r')
-        l.at++; /* Lua skips such a first line */
+    lexer_skip_first_line(&l);
     while ((t = script_next_token(&l)).kind != END)
         take_token(&r, t);
     end_chain(&r, t);

@@ -235,6 +235,7 @@ void script_app_globals_open(lua_State *L, struct script_app *app)
     }
     app->refs.trusted_globals = luaL_ref(L, LUA_REGISTRYINDEX);
     script_app_digits_open(L);
+    script_app_nils_open(L, app);
     script_app_redis_open(L);
     lua_setglobal(L, "redis");
     for (size_t i = 0; i < sizeof libraries / sizeof libraries[0]; i++) {

@@ -3,6 +3,9 @@
  * Both are interned. Arithmetic is exact or an error; i64() and u64() check the range of their name. */
 #include "app_int.h"
 
+#include <ctype.h>
+#include <math.h>
+
 #include "base/decimal.h"
 #include "sandbox/sandbox.h"
 #include "sandbox/u64.h"
@@ -132,12 +135,43 @@ static int l_new(lua_State *L)
     return push_object(L, x);
 }
 
+/* True if `text`, which tonumber() has read as `x`, is a whole number without an exponent, but not that one. */
+static bool is_rounded(const char *text, int base, double x)
+{
+    script_integer sum = 0;
+    text += strspn(text, " \t\n\v\f\r+-");
+    if (base == 10 && text[0] == '0' && tolower((uint8_t)text[1]) == 'x')
+        base = 16, text += 2;
+    for (; *text != '\0' && !isspace((uint8_t)*text); text++) {
+        int c = tolower((uint8_t)*text), digit = isdigit(c) ? c - '0' : c - 'a' + 10;
+        if (!isalnum(c) || digit >= base)
+            return false;
+        sum = sum >> 120 == 0 ? sum * base + digit : sum;
+    }
+    return fabs(x) >= 0x1p120 || sum != (script_integer)fabs(x);
+}
+
+/* An i64 as the result would change the keys of an existing app, so the call fails. An app that is not strict may still
+ * read what it has stored under a rounded id. */
 static int l_tonumber(lua_State *L)
 {
+    struct script_app *app = script_app_of(L);
     script_integer x;
-    if (lua_type(L, 1) != LUA_TUSERDATA || !script_integer_from(L, 1, &x) || !is_exact(x))
-        return script_app_of(L)->tonumber(L);
-    script_integer_push(L, x);
+    int type = lua_type(L, 1), base = lua_gettop(L) > 1 ? (int)lua_tointeger(L, 2) : 0;
+    if (type == LUA_TUSERDATA && script_integer_from(L, 1, &x) && is_exact(x)) {
+        script_integer_push(L, x);
+        return 1;
+    }
+    app->tonumber(L);
+    if (type == LUA_TSTRING && !app->run.is_trusted && app->run.call != NULL &&
+        fabs(lua_tonumber(L, -1)) >= (double)SCRIPT_U64_EXACT &&
+        app->settings[SCRIPT_APP_EXACT_NUMBERS] != SCRIPT_APP_OFF &&
+        (app->is_strict || !app->run.call->is_read_only) &&
+        is_rounded(lua_tostring(L, 1), base != 0 ? base : 10, lua_tonumber(L, -1)))
+        script_app_raise(L,
+                         "tonumber would round a whole number beyond 2^53, so two ids can become "
+                         "one: keep the text, or use i64(text). To round, write text + 0, or "
+                         "set exact_numbers = false in " SCRIPT_APP_SETTINGS);
     return 1;
 }
 

@@ -66,6 +66,12 @@ static int l_warn(lua_State *L)
     return 0;
 }
 
+static int l_report_mistake(lua_State *L)
+{
+    script_app_report_mistake(L, luaL_checkstring(L, 1));
+    return 0;
+}
+
 static int l_check_refusal(lua_State *L)
 {
     script_app_check_refusal(L, 1);
@@ -76,9 +82,14 @@ void script_app_mistakes_open(lua_State *L)
 {
     const struct script_app *app = script_app_of(L);
     enum script_app_choice ranges = app->settings[SCRIPT_APP_EXPLICIT_RANGES];
-    luaL_setfuncs(
-        L, (const luaL_Reg[]){ { "warn", l_warn }, { "check_refusal", l_check_refusal }, { 0 } },
-        0);
+    luaL_setfuncs(L,
+                  (const luaL_Reg[]){ { "warn", l_warn },
+                                      { "report_mistake", l_report_mistake },
+                                      { "check_refusal", l_check_refusal },
+                                      { 0 } },
+                  0);
     lua_pushboolean(L, ranges == SCRIPT_APP_UNSET ? app->is_strict : ranges == SCRIPT_APP_ON);
     lua_setfield(L, -2, "explicit_ranges");
+    lua_rawgeti(L, LUA_REGISTRYINDEX, app->refs.nils);
+    lua_setfield(L, -2, "nils");
 }

@@ -1,17 +1,15 @@
 /* Numbers in an app that has no value for `exact_numbers`. They become text with 14 digits, because its stored keys
- * may have that form. The run notes each text that has lost digits, and fails if it writes one.
- *
- *   from 10^14 on    4.0001234123412e+15   fails in a key, a value, or the arguments of a timer
- *   a fraction       1767225600.1235       fails in a key. In a value, 14 digits are the precision that it always had
+ * may have that form. The run notes each text that has lost digits, such as 4.0001234123412e+15 or 1767225600.1235, and
+ * fails if it writes one: in a key, a value, or the arguments of a timer.
  *
  * Only the run's own conversions are noted, so a text of the caller or of a stored row never counts. */
 #include "app_int.h"
 
 #include <ctype.h>
+#include <float.h>
 #include <math.h>
 
 #include "base/must.h"
-#include "base/u64.h"
 
 enum {
     NOTE_COST = 20,       /* instructions */
@@ -31,10 +29,10 @@ void script_app_note_rounding(lua_State *L, int index)
     luaL_checkstack(L, 1, "a number");
     lua_pushnumber(L, x);
     struct bytes text = script_app_bytes(L, -1);
-    if (lua_tonumber(L, -1) != x && (is_large || text.len >= FRACTION_LEN_MIN)) {
-        struct map *texts = &app->rounded[is_large];
+    double lost = fabs(lua_tonumber(L, -1) - x); /* a sum of prices is off in its last bit */
+    if (is_large ? lost > 0 : lost > x * DBL_EPSILON && text.len >= FRACTION_LEN_MIN) {
         script_limit_charge(L, NOTE_COST);
-        must(map_put_u64(texts, map_hash_bytes(text, 0), app, NULL));
+        must(map_put_u64(&app->rounded, map_hash_bytes(text, 0), app, NULL));
     }
     lua_pop(L, 1);
 }
@@ -44,34 +42,22 @@ static bool is_of_number(uint8_t c)
     return isdigit(c) || c == '.' || c == 'e' || c == '+' || c == '-';
 }
 
-/* Digits may stand directly before and after a noted text, so each part that looks like a number is looked up. */
-static bool has_noted_text(lua_State *L, const struct map *texts, struct bytes in, size_t len_min)
+/* Digits may stand directly before and after a noted text, so each part that looks like a number is looked up. In a
+ * value only those with a point or an exponent are, so that its other digits cost nothing. */
+static bool has_noted_text(lua_State *L, const struct map *texts, struct bytes in, bool is_key)
 {
     script_limit_charge_bytes(L, in.len);
-    for (size_t at = 0; at < in.len; at++) {
-        size_t max = in.len - at < TEXT_LEN_MAX ? in.len - at : TEXT_LEN_MAX;
-        if (!isdigit(in.data[at]))
+    for (size_t at = 0, sign = 0; at < in.len; at++) {
+        while (!is_key && sign < in.len && (sign <= at || !memchr(".+", in.data[sign], 2)))
+            sign++;
+        if (!isdigit(in.data[at]) || (!is_key && (sign == in.len || sign - at >= TEXT_LEN_MAX)))
             continue;
         script_limit_charge(L, 1);
-        for (size_t len = 1; len <= max && is_of_number(in.data[at + len - 1]); len++)
-            if (len >= len_min &&
-                map_get_u64(texts, map_hash_bytes(bytes_from(in.data + at, len), 0)) != NULL)
+        for (size_t end = at; end < in.len && end - at < TEXT_LEN_MAX && is_of_number(in.data[end]);
+             end++)
+            if (end > sign &&
+                map_get_u64(texts, map_hash_bytes(bytes_from(in.data + at, end + 1 - at), 0)))
                 return true;
-    }
-    return false;
-}
-
-/* Looks only around each "e+", so that the other digits of a long value cost nothing. */
-static bool has_large_text(lua_State *L, const struct map *texts, struct bytes in)
-{
-    enum { AFTER_MAX = sizeof "e+308" - 1, BEFORE_MAX = TEXT_LEN_MAX - AFTER_MAX };
-    script_limit_charge_bytes(L, in.len);
-    for (size_t at = 0; at + 1 < in.len; at++) {
-        if (in.data[at] != 'e' || in.data[at + 1] != '+')
-            continue;
-        size_t from = at - u64_min(at, BEFORE_MAX), to = u64_min(at + AFTER_MAX, in.len);
-        if (has_noted_text(L, texts, bytes_from(in.data + from, to - from), strlen("1e+14")))
-            return true;
     }
     return false;
 }
@@ -79,19 +65,12 @@ static bool has_large_text(lua_State *L, const struct map *texts, struct bytes i
 void script_app_refuse_rounded(lua_State *L, struct script_app *app, struct bytes key,
                                struct bytes value)
 {
-    const struct map *large = &app->rounded[true], *fractions = &app->rounded[false];
-    if ((large->count > 0 && (has_large_text(L, large, key) || has_large_text(L, large, value))) ||
-        (fractions->count > 0 && has_noted_text(L, fractions, key, FRACTION_LEN_MIN)))
+    if (has_noted_text(L, &app->rounded, key, /* is_key */ true) ||
+        has_noted_text(L, &app->rounded, value, /* is_key */ false))
         script_app_leave(L, app,
                          err_set(&app->error, ERR_CALL_FAILED,
                                  "a number was rounded to 14 digits when it became text, so two "
-                                 "ids can get one key: set exact_numbers = true in %s and migrate "
-                                 "such keys, or false to go on rounding",
+                                 "numbers can get one key or value: set exact_numbers = true in %s "
+                                 "and migrate such keys, or false to go on rounding",
                                  SCRIPT_APP_SETTINGS));
-}
-
-void script_app_forget_rounded(struct script_app *app)
-{
-    map_free(&app->rounded[false]);
-    map_free(&app->rounded[true]);
 }

@@ -452,6 +452,10 @@ static int l_delete_range(lua_State *L)
     push_options(L, 2, "delete_range", "prefix, from, to, limit");
     if (lua_isnil(L, PREFIX) && lua_isnil(L, FROM) && lua_isnil(L, TO))
         script_app_raise(L, "delete_range needs a prefix, from or to; prefix = '' is all keys");
+    if (lua_isnil(L, PREFIX) && (lua_isnil(L, FROM) || lua_isnil(L, TO)))
+        script_app_report_mistake(L, "delete_range has no prefix and only one bound, so it would "
+                                     "delete up to an end of the namespace: if you mean that, add "
+                                     "prefix = ''");
     uint64_t limit = lua_isnil(L, LIMIT) ? UINT64_MAX : unsigned_at(L, LIMIT, "limit");
     if (limit == 0)
         script_app_raise(L, "limit must be above 0; without one, the whole range is deleted");

@@ -273,6 +273,7 @@ void script_app_mark_list(lua_State *L, uint32_t count, uint32_t nulls)
 static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t count)
 {
     lua_createtable(L, is_map ? 0 : (int)count, is_map ? (int)count : 0);
+    const struct script_app *app = script_app_of(L);
     bool looks_like_list = is_map;
     uint32_t nulls = 0;
     for (uint32_t i = 1; i <= count; i++) {
@@ -285,7 +286,11 @@ static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t c
         bool is_name = lua_type(L, -1) != LUA_TNUMBER;
         script_app_unpack(L, in);
         looks_like_list = looks_like_list && !(is_name && !lua_isnil(L, -1));
-        nulls += lua_isnil(L, -1);
+        if (lua_isnil(L, -1)) {
+            nulls++;
+            if (app->has_tables && !app->run.has_begun) /* it is in an argument */
+                script_app_note_nil(L, lua_gettop(L) - 2, lua_gettop(L) - 1);
+        }
         lua_rawset(L, -3);
     }
     if (looks_like_list)

@@ -17,6 +17,14 @@ struct lexer {
 /* Reads the next token. Numbers and quoted texts are tokens of the kind OTHER, like operators. */
 struct token script_next_token(struct lexer *l);
 
+/* Skips the first line of a file if it begins with #, as Lua does. */
+static inline void lexer_skip_first_line(struct lexer *l)
+{
+    for (const uint8_t *first = l->at;
+         l->at < l->end && *first == '#' && *l->at != '\n' && *l->at != '\r';)
+        l->at++;
+}
+
 static inline bool lexer_is(const struct token *t, const char *text)
 {
     return t->kind != END && bytes_equal(t->text, BYTES(text));
