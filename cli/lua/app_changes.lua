@@ -137,11 +137,15 @@ function changes.rollback(given)
   if not given.to and old.back == 0 and old.files then
     cli.fail(cli.NO, 'there is no earlier app to return to; --to 0 leaves the namespace without one')
   end
+  local to = tonumber(given.to or old.back) or 0 -- the verb refuses any other word
+  local files = not given.force and to > 0 and cli.call('app.revision', { namespace = app.namespace, revision = to }).files or nil
+  if files then app_tables.check_rollback(app.namespace, files, old.files) end
   local arguments = { namespace = app.namespace, to = given.to, base = old.revision, message = given.message }
   check_spread(app, history.commit(app, 'app.rollback', arguments, function(answer)
     see_to_history(app.namespace, answer.needs_history)
     note_kept_settings(answer)
   end))
+  app_tables.check_again(app.namespace, files, old.revision)
 end
 
 ---@param given table

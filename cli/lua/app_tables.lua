@@ -56,9 +56,21 @@ function app_tables.check_push(namespace, files)
   end
 end
 
---- After a push: fails if the revision before has written a row that does not fit, since check_push() has passed it.
+--- The same for a rollback. It needs no region unless a table changes.
 ---@param namespace string
----@param files table[]
+---@param files table[]?
+---@param in_force table[]?
+function app_tables.check_rollback(namespace, files, in_force)
+  local present = declared_in(in_force)
+  for name, declaration in pairs(declared_in(files)) do
+    local problem = declaration ~= present[name] and find_misread(namespace, name, declaration)
+    if problem then cli.fail(cli.NO, 'nothing was rolled back: %s; --force rolls back although rows do not fit', problem) end
+  end
+end
+
+--- After a push or a rollback: fails if the revision before has written a row that does not fit, since it was checked.
+---@param namespace string
+---@param files table[]?
 ---@param number integer  of the revision before
 function app_tables.check_again(namespace, files, number)
   local declared = declared_in(files)

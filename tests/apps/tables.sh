@@ -37,6 +37,23 @@ for user in anna dev; do run 0 anna user create $user; done
 run 0 anna user grant dev push -n shop
 until_does dev app history -n shop
 
+case_of "a caller's null neither widens a range, nor is ignored by an update"
+mkdir -p "$tmp/nulls/procedures"
+echo "return require('flotilla.tables').define {
+  t = { key = { 'a', 'b' }, fields = { a = 'integer', b = 'integer', c = 'integer?', d = 'integer?' } } }" >"$tmp/nulls/tables.lua"
+echo "return function(tx, range) return require('tables').t:count(tx, range) end" >"$tmp/nulls/procedures/count.lua"
+echo "return function(tx, changes, c)
+  changes.c = c
+  require('tables').t:update(tx, { 1, 2 }, changes)
+end" >"$tmp/nulls/procedures/edit.lua"
+run 0 anna app push "$tmp/nulls" -n nulls
+run 0 anna call -n nulls --json count '[1]'
+run 3 anna call -n nulls --json count '[1, null]'
+errs 't:count has nil for b'
+run 3 anna call -n nulls --json edit '{"c": null, "d": 1}'
+errs "t:update would ignore the caller's null for 'c'"
+run 0 anna call -n nulls --json edit '{"c": null, "d": 1}' 5
+
 case_of 'the console has the tables'
 console() { anna console --eval "db = use 'shop' users = db:require('tables').users $1"; }
 run 0 console "users:insert(db, { id = 900, email = 'new' })
@@ -134,11 +151,13 @@ says 701
 run 0 anna call -n half find changed
 is 1
 
-case_of 'a push that is repeated finds a row that only the revision before can read'
+case_of 'a rollback, and a push that is repeated, find a row that only the revision before can read'
 declare_users 'string?' ''
 run 0 anna app push "$app" -n half
 run 0 anna console --eval "db = use 'half' db:require('tables').users:insert(db, { id = 800 })"
-run 0 anna app rollback -n half
+run 1 anna app rollback -n half
+errs "nothing was rolled back: tables.lua would misread the stored row ('users', 800)"
+run 0 anna app rollback -n half --force
 declare_users string "$unique"
 run 1 anna app push "$app" -n half
 errs "the new revision is in force, but it misreads the row ('users', 800)"

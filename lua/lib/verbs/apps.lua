@@ -84,8 +84,14 @@ an earlier revision; calls go on meanwhile. An app that does not load is refused
     args = { NAMESPACE, { name = 'to', type = 'integer', min = 0, doc = 'the revision to restore' }, BASE, MESSAGE },
     command = {
       summary = 'undo the last change of an app', arguments = '', run = in_program 'rollback',
-      options = { { name = 'to', argument = 'N', doc = 'restore this revision; 0: remove the app' }, MESSAGE_OPTION },
-      detail = 'Restores the files, as a new revision; keys stay as they are. Each further rollback goes one more change back.\n',
+      options = {
+        { name = 'to', argument = 'N', doc = 'restore this revision; 0: remove the app' }, MESSAGE_OPTION,
+        { name = 'force', doc = 'do not check that the rows of tables fit that revision' },
+      },
+      detail = [[
+Restores the files, as a new revision; keys stay as they are. Each further rollback goes one more change back.
+Like a push, it is refused if the revision would misread a row of a table.
+]],
       examples = { 'flotilla app rollback -n shop', 'flotilla app rollback -n shop --to 7' },
     },
   },
