@@ -362,6 +362,7 @@ function heads.have_changed(call, watched)
     local before, now = watched[i + 1], heads.token(call, row_of(watched[i]))
     local is_swept = now == '-0' and sub(before, 1, 1) == '-' -- an old tombstone
     if now ~= before and not is_swept then return true end
+    if is_swept and call.tx.now >= (call.session.watched_until or math.huge) then return true end -- it may have come and gone
   end
   return false
 end

@@ -184,6 +184,7 @@ function clients:await(c, request)
   end
   if request.commands[1][1] == 'WATCH' then c.watched_since = math.min(c.watched_since, request.earliest) end
   request.may_forget = request.latest - c.watched_since >= self.host.retention_ms
+  request.may_doubt = request.latest - c.watched_since >= self.host.retention_ms / 2 - 1000 -- clocks differ
   if request.form == 'multi' then c.watched_since = math.huge end
   return true
 end

@@ -38,6 +38,7 @@ local model = {}
 ---@field began? number only after the faults: when it had its turn. Once it can end, it must not wait for long
 ---@field may_be_cut? boolean during the faults, a mark may end any page of rows early
 ---@field may_forget? boolean tombstones may have been removed since its WATCH
+---@field may_doubt? boolean its WATCH is so old that an absent key may count as changed
 ---@field may_give_up? boolean its lost reply may be a refusal, after which the connection goes on
 ---@field has_strays? boolean there may be keys that the state lacks
 ---@field only_reads? boolean in any state
@@ -449,6 +450,7 @@ function run:unwatch()
     local watch = self.sessions[self.operation.connection].watched[key]
     must = must or watch.is_changed and not (watch.was_absent and not entry and self.operation.may_forget) or false
     may = may or watch.is_changed or watch.may_be_changed or entry and (entry.type == 'stream' or entry.deadlines ~= nil) or false
+    may = may or not entry and self.operation.may_doubt or false
   end
   self:session().watched = nil
   return self:decide(must, may)

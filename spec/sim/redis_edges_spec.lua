@@ -74,6 +74,15 @@ it('notices that a watched key has come and gone', function()
   end
 end)
 
+it('takes an absent key for changed once its tombstone could be gone', function()
+  local function exec(key, until_ms)
+    r('WATCH', key)
+    return (r.app:call('.redis', { multi = true, watched = r.more.watch, watched_until = until_ms }, { { 'EXISTS', key } }))
+  end
+  r('SET', 'present', '1')
+  assert.same({ '*1\r\n:0\r\n', '*-1\r\n', '*1\r\n:1\r\n' }, { exec('absent', 2 ^ 50), exec('absent', 1), exec('present', 1) })
+end)
+
 it('removes trimmed rows at once, even if the key then gets an expiry', function()
   with_numbers({ 'RPUSH', 'list' }, 1, 1000)
   for i = 1, 300 do r('XADD', 'stream', i, 'f', 'v') end

@@ -169,8 +169,11 @@ def test_databases() -> None:
     has(c.pipeline("SELECT 2", "GET d")[1], "flotilla namespace create missing --mode redis")
     has(c("FLUSHALL"), "does not exist")
     same(Client()("GET d"), "0")
-    flotilla("namespace", "create", "missing", "--mode", "redis")
+    flotilla("namespace", "create", "missing", "--mode", "redis", "--retention", "6s")
     until(lambda: c("GET d") is None)
+    same(c("WATCH d"), "OK")
+    time.sleep(3.1)  # half of the retention: the key may have come and gone
+    same(c.pipeline("MULTI", "GET d", "EXEC")[2], None)
     has(c.pipeline("MULTI", "FLUSHALL", "EXEC")[2], "use FLUSHDB")
     has(c("EVAL", "redis.call('FLUSHALL')", 0), "use FLUSHDB")
     same(c("FLUSHALL"), "OK")

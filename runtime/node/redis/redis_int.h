@@ -247,7 +247,8 @@ struct redis_conn {
         uint32_t count, lua_count;
         struct buf watched; /* MessagePack strings: key, token, ... */
         uint32_t watched_count, watched_database;
-        struct buf pushes; /* messages that have arrived while ANSWERING */
+        uint64_t watched_at_ms; /* by the HLC, before the first WATCH was sent */
+        struct buf pushes;      /* messages that have arrived while ANSWERING */
     } multi;
 
     struct redis_subscriber {

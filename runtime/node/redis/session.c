@@ -2,6 +2,7 @@
 #include "redis_int.h"
 
 #include "base/codec.h"
+#include "base/hlc.h"
 #include "base/msgpack.h"
 #include "txn/limits.h"
 
@@ -145,6 +146,14 @@ static void put_facts(struct msgpack_writer *w, struct redis_conn *c)
     buf_free(&keyspace);
 }
 
+/* Until then, a key that was deleted since the WATCH has its tombstone. Half of the retention allows for clock skew. */
+static uint64_t watched_until_ms(const struct redis_conn *c)
+{
+    const struct storage_namespace *ns =
+        node_pd_client_namespace_by_id(c->owner->node->pd_client, c->call.ns);
+    return c->multi.watched_at_ms + (ns != NULL ? ns->mode.retention_s * UINT64_C(500) : 0);
+}
+
 void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned flags, struct buf *out)
 {
     enum { RUNS_SCRIPTS = REDIS_HAS_SOURCE | REDIS_HAS_SHA1 | REDIS_IS_FCALL };
@@ -158,6 +167,9 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
     if (c->multi.state == REDIS_QUEUING && c->multi.watched_count > 0) {
         msgpack_put_list(add_entry(&session, "watched"), c->multi.watched_count);
         msgpack_put_raw(&w, buf_bytes(&c->multi.watched));
+        msgpack_put_uint(add_entry(&session, "watched_until"), watched_until_ms(c));
+    } else if ((flags & REDIS_WATCHES) != 0 && c->multi.watched_count == 0) {
+        c->multi.watched_at_ms = hlc_physical(region_hlc(c->owner->node->regions));
     }
     if (c->progress.blocked_until != 0)
         msgpack_put_bool(add_entry(&session, c->call.send.wait_ms > 0 ? "may_wait" : "timed_out"),
