@@ -86,7 +86,7 @@ for mode in strong hash eventual txn; do
         gets 404 "keys/c?$n&raw"
         continue
     fi
-    for value in first second; do gets 200 "keys/e?$n" -X PUT -H 'Idempotency-Key;' -d $value; done # it is empty
+    gets 400 "keys/e?$n" -X PUT -H 'Idempotency-Key;' -d first # it is empty
     long=$(printf %05000d 0)
     gets 200 "keys/e?$n" -X PUT -H "Idempotency-Key: ${long}1" -d first
     gets 200 "keys/e?$n" -X PUT -H "Idempotency-Key: ${long}2" -d second

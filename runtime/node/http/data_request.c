@@ -317,6 +317,9 @@ static void read_read(struct http_data *d, const struct fields *f, PbTxnRequest 
         return;
     }
     allow_only(f, "key, prefix, from, to, limit, reverse, keys_only");
+    if (!has(f, "prefix") && !has(f, "from") && !has(f, "to")) /* often a key that is null */
+        FAIL(f, "a read has \"key\", \"prefix\", \"from\" or \"to\"; for all keys, give an empty "
+                "\"prefix\"");
     double rows = limit == NULL ? ROWS_DEFAULT : limit->kind == VALUE_NUMBER ? limit->number : 0;
     PbTxnReadRequest *q = read_of_range(d, f, read_range(f));
     q->limit = rows >= 1 && rows <= READ_ROWS_MAX ? (uint32_t)rows : 0;

@@ -70,6 +70,8 @@ TEST(malformed_transactions_name_the_mistake)
     static const char *const cases[][2] = {
         { "[]", "expected an object" },
         { "{\"check\":[]}", "\"check\" is not allowed" },
+        { "{\"reads\":[{\"key\":null}]}", "reads[0]: a read has" },
+        { "{\"reads\":[{\"prefix\":null,\"limit\":5}]}", "an empty \"prefix\"" },
         { "{\"checks\":[null]}", "checks[0]: expected an object" },
         { "{\"checks\":[{\"key\":\"k\",\"value\":null}]}", "checks[0]: a check has" },
         { "{\"writes\":[{\"put\":\"k\",\"value\":null}]}", "\"value\" is missing" },

@@ -387,12 +387,16 @@ static struct bytes key_of(const struct http_call *call)
 static err_t read_idempotency_key(struct http_call *call, const char *key, struct err *e)
 {
     /* Storing the results of reads would let a user who may only read fill the disks. */
-    if (key == NULL || key[0] == '\0' || !http_data_writes(call->data.op) || call->data.only_reads)
+    if (key == NULL || !http_data_writes(call->data.op) || call->data.only_reads)
         return ERR_OK;
     /* An eventual write needs no majority, so it must not wait for a record that does. Nor can it be refused: some
      * libraries and proxies add the header to every write. */
     if (call->is_eventual)
         return ERR_OK;
+    if (key[0] == '\0')
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "the Idempotency-Key is empty, so a retry would write again: give a random "
+                       "value, or leave the header out");
     if (call->data.op == DATA_DELETE_RANGE)
         return err_set(
             e, ERR_INVALID_ARGUMENT,
