@@ -19,6 +19,11 @@ for i in 1 2 3; do until_does at $i put "from-$i" "$i"; done
 for i in 1 2 3 4; do until_does has $i from-1 1; done # so the gateway knows the namespace
 run 3 at 1 cas k --expect 0 v
 errs 'is eventual'
+stamp=$(at 1 put from-1 1 --stamp)
+run 3 at 2 get from-1 --at-least "$stamp"
+errs 'all writes up to a stamp'
+run 3 at 4 scan --at-least "$stamp"
+errs 'all writes up to a stamp'
 
 case_of 'a merge function is checked before its namespace is created'
 echo 'return function(a, b) return #a >= #b and a or b end' >"$tmp/longest.lua"

@@ -30,10 +30,16 @@ static err_t refuse_damaged(struct err *e)
 }
 
 /* Call this after eventual_function_find(), which finds no function for a dropped namespace. */
-static err_t check_read(const struct node_eventual *v, uint32_t ns, bool versioned, struct err *e)
+static err_t check_read(const struct node_eventual *v, const struct region_context *context,
+                        uint32_t ns, bool versioned, struct err *e)
 {
     if (!node_is_eventual(v, ns))
         return node_dropped_meanwhile(ns, e);
+    if (context->at != 0) /* an earlier write may still be pending on another store */
+        return err_set(e, ERR_MODE_MISMATCH,
+                       "namespace %u is eventual, so no replica knows that it has all writes up to "
+                       "a stamp: read without one",
+                       ns);
     return versioned ? refuse_versioned(ns, e) : ERR_OK;
 }
 
@@ -190,7 +196,7 @@ void node_eventual_get(void *self, struct region_read *q)
     q->hint = (struct region_hint){ 0 };
     q->error = (struct err){ 0 };
     struct eventual_function *function = eventual_function_find(v, q->ns);
-    q->rc = check_read(v, q->ns, q->cas, &q->error);
+    q->rc = check_read(v, &q->context, q->ns, q->cas, &q->error);
     if (q->rc != ERR_OK) {
         q->done(q);
         return;
@@ -473,7 +479,7 @@ void node_eventual_scan(void *self, struct region_scan *s)
     s->hint = (struct region_hint){ 0 };
     s->error = (struct err){ 0 };
     struct eventual_function *function = eventual_function_find(v, s->args.ns);
-    s->rc = check_read(v, s->args.ns, s->args.cas, &s->error);
+    s->rc = check_read(v, &s->context, s->args.ns, s->args.cas, &s->error);
     if (s->rc != ERR_OK) {
         s->done(s);
         return;
