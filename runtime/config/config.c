@@ -184,8 +184,8 @@ static err_t check_labels(const struct config *c, struct err *e)
         return ERR_OK;
     return err_set(
         e, ERR_INVALID_ARGUMENT,
-        "cluster.labels is \"%s\": write at most %d name=value pairs, separated by commas, for "
-        "example \"zone=a,host=r7\"",
+        "cluster.labels is \"%s\": write at most %d name=value pairs, separated by commas, with "
+        "one value for each name, for example \"zone=a,host=r7\"",
         c->cluster.labels, PD_LABELS_MAX);
 }
 

@@ -35,6 +35,9 @@ bool config_labels_read(const char *text, struct pd_store *ret)
             return false;
         text += len + (text[len] == ',');
     }
+    for (unsigned i = 0; i < ret->label_count; i++) /* a rule would see only one of two values */
+        if (!bytes_equal(config_labels_find(ret, ret->labels[i].key), BYTES(ret->labels[i].value)))
+            return false;
     return true;
 }
 

@@ -445,9 +445,27 @@ static const struct {
     { "return {\n data_dir = \u201c/var/lib\u201d }", "n.lua:2:" },
     { "return { address = \u201c127.0.0.1:7700\u201d }", "in plain quotes" },
     { "return {\n log = { level = error } }", "n.lua:2: error is a function" },
+    { "\nrole = 'gateway'\ndrain_ms = 1\nreturn {}", "n.lua:2: role is set outside of the table" },
+    { "return { data_dir = 'a' }, { role = 'gateway' }", "n.lua:1: the file returns several" },
+    { "return { cluster = { labels = 'area=eu,area=us' } }", "one value for each name" },
     { "error('no config today')", "no config today" },
     { "return { data_dir = ('x'):rep(1e9) }", "n.lua" },
 };
+
+TEST(config_may_compute_with_global_variables)
+{
+    const char *text = "base = '/srv' n = 0 for i = 1, 3 do n = n + 1 end\n"
+                       "function path(name) return base .. '/' .. name end\n"
+                       "return { data_dir = path('data' .. n) }";
+    struct err e = { 0 };
+    struct config c;
+    struct buf report = { 0 };
+    CHECK_OK(config_load(&(struct config_sources){ .text = BYTES(text), .name = "n.lua" }, &c,
+                         &report, &e),
+             e);
+    CHECK_STR(c.data_dir, "/srv/data3");
+    buf_free(&report);
+}
 
 TEST(config_load_says_what_is_wrong_with_small_files)
 {

@@ -1,4 +1,5 @@
 /* Loads config files: Lua code that returns a table. The code runs in the sandbox, with limits. */
+#include <limits.h>
 #include <stdio.h>
 
 #include "base/must.h"
@@ -16,15 +17,45 @@ struct loading {
     int error_line; /* where the word `error` was read, which is a function and a level of the log; 0: nowhere */
 };
 
+/* The upvalues of the globals' metamethods. VARIABLES has the globals that the file has assigned, and UNREAD the line
+ * of each that it has not read. */
+#define LOADING   lua_upvalueindex(1)
+#define ERROR     lua_upvalueindex(2)
+#define VARIABLES lua_upvalueindex(3)
+#define UNREAD    lua_upvalueindex(4)
+
+/* The __newindex of the globals. */
+static int assign_word(lua_State *L)
+{
+    lua_Debug writer;
+    lua_pushvalue(L, 2);
+    lua_rawget(L, VARIABLES);
+    if (lua_isnil(L, -1) && lua_type(L, 2) == LUA_TSTRING && lua_getstack(L, 1, &writer) &&
+        lua_getinfo(L, "l", &writer)) {
+        lua_pushinteger(L, writer.currentline);
+        lua_setfield(L, UNREAD, lua_tostring(L, 2));
+    }
+    lua_settop(L, 3);
+    lua_rawset(L, VARIABLES);
+    return 0;
+}
+
 /* The __index of the globals. Lua would read a word without quotes as nil, so its option would keep the default. */
 static int read_word(lua_State *L)
 {
     const char *word = lua_type(L, 2) == LUA_TSTRING ? lua_tostring(L, 2) : "?";
     lua_Debug reader;
+    lua_pushvalue(L, 2);
+    lua_rawget(L, VARIABLES);
+    if (!lua_isnil(L, -1)) {
+        lua_pushnil(L);
+        lua_setfield(L, UNREAD, word);
+        return 1;
+    }
     if (strcmp(word, "error") == 0 && lua_getstack(L, 1, &reader) && lua_getinfo(L, "l", &reader)) {
-        struct loading *loading = lua_touserdata(L, lua_upvalueindex(1));
+        struct loading *loading = lua_touserdata(L, LOADING);
         loading->error_line = reader.currentline;
-        lua_pushvalue(L, lua_upvalueindex(2));
+        lua_pushvalue(L, ERROR);
         return 1;
     }
     for (const char *at = word; *at != '\0'; at++)
@@ -36,6 +67,41 @@ static int read_word(lua_State *L)
                       word, word);
 }
 
+/* Gives the globals their metamethods, and pushes the table UNREAD. */
+static void watch_globals(lua_State *L, struct loading *loading)
+{
+    static const luaL_Reg methods[] = { { "__index", read_word },
+                                        { "__newindex", assign_word },
+                                        { NULL, NULL } };
+    lua_newtable(L); /* UNREAD */
+    lua_newtable(L); /* the metatable */
+    lua_pushlightuserdata(L, loading);
+    lua_getglobal(L, "error");
+    lua_newtable(L);
+    lua_pushvalue(L, -5);
+    luaL_setfuncs(L, methods, 4);
+    lua_pushnil(L);
+    lua_setglobal(L, "error");
+    lua_setmetatable(L, LUA_GLOBALSINDEX);
+}
+
+/* Raises an error for the first variable that the file has never read: it is an option outside of the table. */
+static void refuse_unread(lua_State *L, const struct loading *loading, int unread)
+{
+    const char *name = NULL;
+    int line = INT_MAX;
+    for (lua_pushnil(L); lua_next(L, unread) != 0; lua_pop(L, 1))
+        if (lua_tointeger(L, -1) < line) {
+            name = lua_tostring(L, -2);
+            line = (int)lua_tointeger(L, -1);
+        }
+    if (name != NULL)
+        luaL_error(L,
+                   "%s:%d: %s is set outside of the table, so it has no effect: move it into "
+                   "return { ... }, or delete it",
+                   loading->chunk + 1, line, name);
+}
+
 /* Runs the file, and puts the table that it returns into script_state.value. */
 static int load_table(lua_State *L)
 {
@@ -43,19 +109,19 @@ static int load_table(lua_State *L)
     if (script_sources_compile(L, loading->text, loading->chunk) != 0)
         return lua_error(L);
     loading->is_compiled = true;
-    lua_newtable(L);
-    lua_pushlightuserdata(L, loading);
-    lua_getglobal(L, "error");
-    lua_pushcclosure(L, read_word, 2);
-    lua_pushnil(L);
-    lua_setglobal(L, "error");
-    lua_setfield(L, -2, "__index");
-    lua_setmetatable(L, LUA_GLOBALSINDEX);
-    lua_call(L, 0, 1);
+    watch_globals(L, loading);
+    int unread = lua_gettop(L);
+    lua_pushvalue(L, unread - 1);
+    lua_call(L, 0, LUA_MULTRET);
     loading->has_returned = true;
-    if (!lua_istable(L, -1))
+    if (lua_gettop(L) > unread + 1)
+        return luaL_error(L,
+                          "%s:1: the file returns several values: put all options into one table",
+                          loading->chunk + 1);
+    if (lua_gettop(L) == unread || !lua_istable(L, -1))
         return luaL_error(L, "%s:1: the file must return a table: return { ... }",
                           loading->chunk + 1);
+    refuse_unread(L, loading, unread);
     script_marshal_read(L, -1, SCRIPT_MARSHAL_STRICT);
     return 0;
 }
