@@ -79,3 +79,41 @@ describe('a scan', function()
     assert.error_matches(function() scan('kv.scan', { limit = 5000 }) end, 'more than 1000 rows')
   end)
 end)
+
+describe('flotilla audit list', function()
+  local function count(default_limit, given)
+    local shown
+    require('admin.audit')[1].command.run({
+      default_limit = function() return default_limit end,
+      attempt = function(f) f() end,
+      show_answer = function(_, records) shown = records end,
+      call = function(_, arguments)
+        local page, first = {}, (arguments.before or 1201) - 1
+        for i = 1, math.min(arguments.limit, first) do page[i] = { number = first + 1 - i } end
+        return page
+      end,
+    }, given)
+    return #shown
+  end
+
+  it('gives a program all records, and a terminal the newest', function()
+    assert.same({ 1200, 20, 3 }, { count('0', {}), count('100', {}), count('0', { limit = '3' }) })
+  end)
+end)
+
+describe('a transaction in the console', function()
+  it('commits nothing if the reason of an abort is nil', function()
+    local sent = 0
+    local function run(...)
+      local results = { n = select('#', ...), ... }
+      return require('lib.txn').run(function() sent = sent + 1 return {} end, function(tx)
+        tx:put('half', 'done')
+        return unpack(results, 1, results.n)
+      end)
+    end
+    assert.error_matches(function() run(nil, nil) end, 'give one')
+    assert.equal(0, sent)
+    run(nil)
+    assert.equal(1, sent)
+  end)
+end)

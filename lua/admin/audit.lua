@@ -6,7 +6,8 @@ local PAGE = 500 -- records that `audit list` fetches at once, because the size 
 ---@param cli kv.Cli
 ---@param given table
 local function list(cli, given)
-  local left, before, all = tonumber(given.limit) or 20, given.before and cli.number('--before', given.before), nil
+  local left = tonumber(given.limit) or cli.default_limit() == '0' and math.huge or 20
+  local before, all = given.before and cli.number('--before', given.before), nil
   local code = cli.attempt(function()
     repeat
       local page = cli.call('audit.list', { limit = math.min(left, PAGE), before = before })
@@ -31,7 +32,7 @@ return {
       summary = 'show who has run which administrative commands', columns = 'time who from what result', run = list,
       detail = 'The newest comes first. Refused commands are there too.\n',
       options = {
-        { name = 'limit', argument = 'N', doc = 'show at most N (default: 20)' },
+        { name = 'limit', argument = 'N', doc = 'show at most N (default: 20 in a table on a terminal, else all)' },
         { name = 'before', argument = 'NUMBER', doc = 'only records with a lower number, which -o json shows' },
       },
       examples = { 'flotilla audit list --limit 50', 'flotilla audit list -o json   # with the hash of each record' },

@@ -266,6 +266,9 @@ function txn.run(call, body)
     local tx = setmetatable({ call = call, reads = {}, conditions = {}, rows = {}, writes = {} }, Tx)
     local results = pack(pcall(body, tx))
     setmetatable(tx, ended)
+    if results.n == 3 and not results[2] and results[3] == nil then
+      results = { false, 'the reason in `return nil, reason` is nil, which aborts nothing: give one, or return a single nil' }
+    end
     if not results[1] or (not results[2] and results[3] ~= nil) then tx.conditions, tx.writes = {}, {} end
     local ok, committed = pcall(commit, tx)
     if not ok then

@@ -45,6 +45,7 @@ host = { call = function() end, verb = function() end, sleep = function() end, w
 ---@field format 'table'|'json'|'lua'|'raw' as -o says
 ---@field print fun(text: string)
 ---@field attempt fun(f: function, ...): integer calls `f`, and returns its exit code, also if it has failed
+---@field default_limit fun(): string the default of --limit: '100' for a table on a terminal, else '0', which means all
 ---@field connect fun()
 ---@field call fun(verb: string, arguments: table?): any runs a verb on the node
 ---@field ask fun(verb: string, arguments: table?): any like call(), but returns nil instead of failing
