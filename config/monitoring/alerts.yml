@@ -367,4 +367,4 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A merge function could not join {{ $value }} values."
-          help: "Fix the merge function. See docs/reference/eventual.md#merge-functions."
+          help: "The log names the keys: write their lost values again. A merge function cannot be changed, so copy the keys into a new namespace with a corrected one. See docs/reference/eventual.md#merge-functions."
