@@ -99,7 +99,7 @@ end
 ---@param most integer
 function loads.verify(least, most)
   db:set_staleness(1)
-  local scan, found, previous = must(db:open_scan { limit = 0 }), 0, ''
+  local scan, found, previous = must(db:open_scan()), 0, ''
   for row in function() return must(scan:next()) end do
     local number = rows.number(row.key)
     if row.key <= previous or number >= most or row.key ~= rows.key(number) or row.value ~= rows.value(number) then

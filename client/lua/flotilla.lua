@@ -155,6 +155,15 @@ local function options_of(what, t, known, level)
   return t
 end
 
+-- Like options_of(), for a range. `{ prefix = variable }` with a variable that is nil must not mean all keys.
+local function range_of(what, t, known, level)
+  local range = options_of(what, t, known, level + 1)
+  if t ~= nil and not (range.prefix or range.from or range.to or range.key) then
+    error(what .. " needs prefix, from or to; all keys: prefix = ''", level)
+  end
+  return range
+end
+
 -- Converts a C number, such as 5000ULL or 5000LL, to a Lua number. Returns any other value as it is.
 local function plain(v) return type(v) == 'cdata' and tonumber(v) or v end
 
@@ -353,14 +362,18 @@ function handle_index:set_timeout(timeout_ms)
 end
 
 --- Allows the following reads to use any replica whose data is at most `max_age_ms` old. 0, the default: they go to the
---- leader, unless set_at() allows other replicas.
+--- leader, unless set_at_least() allows other replicas.
 function handle_index:set_staleness(max_age_ms)
   lib.flotilla_set_staleness(c_handle(self), u32('max_age_ms', max_age_ms))
 end
 
 --- Allows the following reads to use any replica that has every write up to this stamp. 0, the default: they go to the
 --- leader, unless set_staleness() allows other replicas.
-function handle_index:set_at(stamp) lib.flotilla_set_at(c_handle(self), u64('stamp', stamp)) end
+function handle_index:set_at_least(stamp) lib.flotilla_set_at(c_handle(self), u64('stamp', stamp)) end
+
+function handle_index.set_at()
+  error('set_at would not read the past: use db:snapshot { at = stamp }, or set_at_least for all writes up to it and later ones', 2)
+end
 
 --- Returns the newest stamp that the handle has seen. Later writes of the handle get greater ones.
 function handle_index:seen() return lib.flotilla_seen(c_handle(self)) end
@@ -562,7 +575,7 @@ local VERSIONED = true
 -- Opens a scan of raw or `versioned` keys.
 local function begin_scan(self, range, versioned)
   local e, ret = self.shared.error, ffi.new 'flotilla_scan_t *[1]'
-  range = options_of('scan', range, SCAN_OPTIONS, --[[ error level ]] 4)
+  range = range_of('scan', range, SCAN_OPTIONS, --[[ error level ]] 4)
   local r, from, to = c_range(range)
   local c_scan = lib[(versioned and 'flotilla_cas_scan' or 'flotilla_scan') .. (range.reverse and '_reverse' or '')]
   local rc = c_scan(c_handle(self), self.ns, r, ret, e)
@@ -612,9 +625,7 @@ end
 -- Calls `c_delete`: lib.flotilla_delete_range or lib.flotilla_cas_delete_range.
 local function delete_range(self, c_delete, range)
   local e, deleted = self.shared.error, u64_box()
-  range = options_of('delete_range', range, DELETE_OPTIONS, --[[ error level ]] 4)
-  -- { prefix = variable } with a variable that is nil must not delete all keys
-  if not (range.prefix or range.from or range.to) then error("delete_range needs prefix, from or to; all keys: prefix = ''", 3) end
+  range = range_of('delete_range', range or {}, DELETE_OPTIONS, --[[ error level ]] 4)
   local r, from, to = c_range(range)
   local rc = c_delete(c_handle(self), self.ns, r, deleted, e)
   keep_until_here(from, to)
@@ -895,6 +906,6 @@ end
 flotilla._core = { -- for the folder flotilla/, not for programs
   lib = lib, text = text, bytes = bytes, keep_until_here = keep_until_here, options_of = options_of, u32 = u32, u64 = u64,
   string_of = string_of, error_meta = error_meta, new_error = new_error, error_from = error_from,
-  new_box = new_box, c_handle = c_handle, c_range = c_range, handle_of = handle_of,
+  new_box = new_box, c_handle = c_handle, range_of = range_of, c_range = c_range, handle_of = handle_of,
 }
 return flotilla

@@ -47,7 +47,7 @@ end
 
 function commands.check()
   local present, count = {}, 0
-  for _, row in ipairs(assert(db:scan { limit = 0 })) do present[row.key] = true end
+  for _, row in ipairs(assert(db:scan())) do present[row.key] = true end
   for line in io.lines() do
     local refused = line:match '^refused (.*)'
     assert(not present[refused or ''], line .. ', but it is there')

@@ -97,7 +97,7 @@ program="local old, rows = db:snapshot { at = db:history('ada')[2].stamp }, {}
       db:put('ada', '70')
       return sum
     end)
-    for i, row in ipairs(old:scan { reverse = true, limit = 2 }) do rows[i] = row.key .. '=' .. row.value end
+    for i, row in ipairs(old:scan { prefix = '', reverse = true, limit = 2 }) do rows[i] = row.key .. '=' .. row.value end
     print(table.concat({ sum, old:get 'ada', tostring(old:get 'nobody'), db:history('gone', { limit = 1 })[1].kind, unpack(rows) }, ' '))"
 run 0 console "$program"
 says '100 100 nil delete zoe=0 gone=x'

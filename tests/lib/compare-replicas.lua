@@ -41,7 +41,7 @@ end
 local function range_of(region)
   local from, to = region:match '"start_key": *"(.-)"', region:match '"end_key": *"(.-)"'
   if not from or from ~= '' and not from:find '^1:' then return nil end -- a key inside a bucket may be in base64
-  return { from = from:match '^1:(.+)', to = to and to:match '^1:(.+)', limit = 0 }
+  return { from = from:match '^1:(.+)' or '', to = to and to:match '^1:(.+)', limit = 0 }
 end
 
 -- Compares the replicas of a region, which is an object of `region list` as JSON. Returns their number.

@@ -47,7 +47,7 @@ end
 
 function commands.check()
   local present, count = {}, 0
-  for _, row in ipairs(assert(db:scan { limit = 0 })) do
+  for _, row in ipairs(assert(db:scan())) do
     if row.value ~= value_of(row.key) then error(('key %s has a value that was never written'):format(row.key), 0) end
     present[row.key] = true
   end

@@ -118,7 +118,7 @@ end
 ---@param has_versioned boolean
 ---@return boolean
 function targets.has_keys(name, has_versioned)
-  local db, first = client.open(name), { limit = 1, keys_only = true }
+  local db, first = client.open(name), { prefix = '', limit = 1, keys_only = true }
   return (client.check(db:scan(first))[1] or has_versioned and client.check(db:cas_scan(first))[1]) and true or false
 end
 

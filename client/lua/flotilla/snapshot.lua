@@ -70,7 +70,7 @@ end
 ---@param range table? the options of db:scan()
 ---@return fun(): flotilla.SnapshotRow?
 function Snapshot:each(range)
-  local db, o = self.db, core.options_of('scan', range, SCAN_OPTIONS, 3)
+  local db, o = self.db, core.range_of('scan', range, SCAN_OPTIONS, 3)
   local e = db.shared.error
   local row = ffi.new 'flotilla_row_t' ---@type any
   local r, from, to = core.c_range(o)

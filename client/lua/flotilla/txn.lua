@@ -120,7 +120,7 @@ end
 ---@param range { prefix: string?, from: string?, to: string?, limit: integer?, reverse: boolean? }?
 ---@return { key: string, value: string, version: ffi.cdata* }[]
 function Transaction:scan(range)
-  local o = core.options_of('scan', range, SCAN_OPTIONS, 3)
+  local o = core.range_of('scan', range, SCAN_OPTIONS, 3)
   local items, count, rows = ffi.new 'const flotilla_item_t *[1]', ffi.new 'size_t[1]', {}
   local r, from, to = core.c_range(o)
   raise_unless_ok(self, lib.flotilla_txn_scan(c_txn(self), r, o.reverse or false, items, count, self.shared.error), from, to)
@@ -192,6 +192,9 @@ function Transaction:check_lease(lease) self:check(lease.key, { version = lease.
 ---@param ... any
 local function conclude(tx, body, returned, ...)
   local e, first, second = tx.shared.error, ...
+  if returned and not first and second == nil and select('#', ...) == 2 then
+    return conclude(tx, body, false, 'the reason in `return nil, reason` is nil, which aborts nothing: give one, or return a single nil')
+  end
   local err = not returned and getmetatable(first) == core.error_meta and first or nil
   local failed = not returned or not first and second ~= nil
   if not failed and lib.flotilla_txn_commit(c_txn(tx), tx.committed, e) ~= OK then failed, err = true, core.error_from(e) end

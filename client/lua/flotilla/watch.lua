@@ -86,7 +86,7 @@ local M = {}
 ---@param options { prefix: string?, from: string?, to: string?, key: string?, mark: any, previous: boolean?, every_change: boolean? }?
 ---@return flotilla.Watch?, flotilla.Error?
 function M.open(db, options)
-  local o, shared = core.options_of('watch', options, OPTIONS, 3), db.shared
+  local o, shared = core.range_of('watch', options, OPTIONS, 3), db.shared
   if o.key and (o.prefix or o.from or o.to) then error('watch takes either a key or a range', 2) end
   local flags = (o.every_change and EVERY_CHANGE or 0) + (o.previous and PREVIOUS or 0) + (o.key and ONE_KEY or 0)
   local range, from, to = core.c_range(o.key and { from = o.key } or o)

@@ -47,20 +47,24 @@ class AsyncClient:
         await self._scope.handle.close()
 
     def options(self, *, timeout: float | None = None, staleness: float | None = None,
-                at: int | None = None, trace: str | None = None) -> "AsyncClient":
+                at_least: int | None = None, trace: str | None = None,
+                at: None = None) -> "AsyncClient":
         """Returns a client with the same connections and other settings.
 
         Its reads may use any replica that is at most `staleness` seconds behind, or has all
-        writes up to the stamp `at`; 0 switches that off. `trace` is a W3C traceparent.
+        writes up to the stamp `at_least`; 0 switches that off. `trace` is a W3C traceparent.
         """
+        if at is not None:
+            raise TypeError("options(at=) would not read the past: use snapshot(at=), or "
+                            "options(at_least=) for all writes up to the stamp and later ones")
         settings = self._scope.settings
         if timeout is not None:
             settings = settings._replace(timeout_ms=milliseconds("timeout", timeout))
         if staleness is not None:
             age_ms = milliseconds("staleness", staleness) if staleness else 0
             settings = settings._replace(staleness_ms=age_ms)
-        if at is not None:
-            settings = settings._replace(at=integer("at", at))
+        if at_least is not None:
+            settings = settings._replace(at=integer("at_least", at_least))
         if trace is not None:
             settings = settings._replace(trace=c_text("trace", trace))
         return AsyncClient(self._scope._replace(settings=settings))
@@ -289,7 +293,7 @@ class AsyncClient:
             wait_ms(wait))
 
     async def leader(self, key: Data) -> bytes | None:
-        return await self.options(staleness=0, at=0).get(key)
+        return await self.options(staleness=0, at_least=0).get(key)
 
     @opening
     async def watch(self, prefix: Data = b"", *, start: Data = b"", end: Data | None = None,

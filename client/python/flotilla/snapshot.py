@@ -81,6 +81,9 @@ def take_stamp(ns: int, at: int | datetime | None, ago: float | None) -> Steps[i
     if at is not None and ago is not None:
         raise TypeError("snapshot() takes either at or ago")
     if isinstance(at, datetime):
+        if at.utcoffset() is None and at.astimezone().utcoffset():
+            raise ValueError("at has no time zone, and this machine is not on UTC: use "
+                             "at.astimezone() for local time, or at.replace(tzinfo=timezone.utc)")
         at = int(at.timestamp() * 1000) * _STAMPS_PER_MS
     elif isinstance(at, float):
         raise TypeError("at must be a stamp or a datetime: use datetime.fromtimestamp()")

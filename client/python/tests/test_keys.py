@@ -12,7 +12,8 @@ class Keys(fixture.Case):
         self.db.put("é", "")
         self.assertEqual(self.db.get(b"\0\xff"), b"a\0b")
         self.assertEqual(self.db.get_many([b"\xc3\xa9", "none"] * 600), [b"", None] * 600)
-        self.assertEqual(self.db.options(at=self.db.seen(), staleness=5).get("é"), b"")
+        self.assertEqual(self.db.options(at_least=self.db.seen(), staleness=5).get("é"), b"")
+        self.assertRaisesRegex(TypeError, "at_least", self.db.options, at=self.db.seen())
         self.db.delete("é")
         self.assertIsNone(self.db.get("é"))
 

@@ -1,8 +1,10 @@
 """Snapshots, and the history of a key."""
 
 import asyncio
+import os
 import time
 from datetime import datetime, timedelta, timezone
+from unittest import mock
 
 import fixture
 import flotilla
@@ -52,7 +54,12 @@ class Snapshots(fixture.Case):
         self.assertEqual(db.snapshot(at=datetime.now(timezone.utc)).get("k"), b"v")
         self.assertEqual(db.snapshot(ago=0.1).get("k"), b"v")
         self.assertRaises(flotilla.StampTooOld, db.snapshot, ago=7200)
-        self.assertRaises(flotilla.StampInFuture, db.snapshot, at=datetime.now() + timedelta(1))
+        tomorrow = datetime.now() + timedelta(1)
+        self.addCleanup(time.tzset)
+        for zone, error in (("UTC0", flotilla.StampInFuture), ("CET-1", ValueError)):
+            with mock.patch.dict(os.environ, TZ=zone):
+                time.tzset()
+                self.assertRaises(error, db.snapshot, at=tomorrow)
         self.assertRaises(TypeError, db.snapshot, at=1, ago=1)
         self.assertRaises(ValueError, db.snapshot, at=0)
         self.assertRaisesRegex(TypeError, "fromtimestamp", db.snapshot, at=time.time())

@@ -61,7 +61,13 @@ export function lastKey({ end }: Span): Buffer {
 }
 
 /** @internal */
-export function spanOf({ prefix, start, end }: Range): Span {
+export function spanOf(range: Range): Span {
+  const { prefix, start, end } = range;
+  const missing = ['prefix', 'key'].find((name) => name in range);
+  if (missing && prefix === undefined && start === undefined && end === undefined)
+    throw new TypeError(
+      `${missing} is undefined, which would mean all keys: for that, leave it out or give prefix: ''`,
+    );
   if (prefix === undefined) return { start: toBuffer(start ?? ''), end: end === undefined ? end : toBuffer(end) };
   if (start !== undefined || end !== undefined) throw new TypeError('a range has either a prefix, or start and end');
   const first = toBuffer(prefix);

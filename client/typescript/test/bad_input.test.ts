@@ -132,6 +132,13 @@ test('wrong arguments send nothing', async (t) => {
   await assert.rejects(db.call('p', [new Date() as never]), TypeError);
   await assert.rejects(db.batch([{ op: 'swap', key: 'k' } as never]), TypeError);
   assert.throws(() => db.scan({ prefix: 'a', end: 'b' }), TypeError);
+  const prefix = undefined;
+  assert.throws(() => db.scan({ prefix, limit: 5 }), /prefix is undefined/);
+  await assert.rejects(
+    db.transaction((tx) => tx.scan({ prefix })),
+    /prefix is undefined/,
+  );
+  await assert.rejects(db.watch({ key: undefined }), /key is undefined/);
   await assert.rejects(db.lease({ ttl: 1 }), RangeError);
   await assert.rejects(connect('no port'), /is no endpoint/);
   await assert.rejects(connect({ endpoints: node.address, user: 'u', password: 'p' }), /need TLS/);

@@ -28,7 +28,7 @@ local function checked(result, other)
   return result, other
 end
 
-local function range_of(r) return { from = bytes(r.start), to = bytes(r['end']), limit = r.limit, reverse = r.reverse } end
+local function range_of(r) return { from = bytes(r.start or ''), to = bytes(r['end']), limit = r.limit, reverse = r.reverse } end
 
 local function rows_of(list)
   local rows = {}
@@ -116,7 +116,7 @@ end
 
 function requests.watch(r)
   local mark = r.mark and integer(r.mark)
-  objects[r.name] = checked(db:watch { from = bytes(r.start), to = bytes(r['end']), mark = mark, previous = true })
+  objects[r.name] = checked(db:watch { from = bytes(r.start or ''), to = bytes(r['end']), mark = mark, previous = true })
 end
 
 function requests.watch_next(r)

@@ -38,7 +38,8 @@ local WRITES_MAX = 100    -- in a transaction
 
 local function check_empty()
   local default = client.open 'default'
-  local used = (client.check(default:scan { limit = 1 })[1] or client.check(default:cas_scan { limit = 1 })[1]) and 'default'
+  local first = { prefix = '', limit = 1 }
+  local used = (client.check(default:scan(first))[1] or client.check(default:cas_scan(first))[1]) and 'default'
   for _, ns in ipairs(cli.call 'namespace.list') do
     used = used or ns.name ~= 'default' and ns.name ~= home.NAME and ns.name
   end
