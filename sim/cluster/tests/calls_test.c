@@ -240,7 +240,7 @@ TEST(scans_at_different_places_read_few_rows_ahead)
 
 struct asked {
     struct net_ask ask;
-    bool has_ended;
+    bool has_ended, is_in_line;
     err_t code;
 };
 
@@ -250,6 +250,45 @@ static void note_end(struct net_ask *ask, err_t rc, struct bytes response)
     CHECK_EQ(rc, ERR_OK);
     a->has_ended = true;
     a->code = net_status_of(response).code;
+    a->is_in_line = net_once_read_call(a->code, response).is_in_line;
+}
+
+TEST(repeat_of_a_queued_call_is_reported_as_queued)
+{
+    static const char *const files[][2] = {
+        { "procedures/long.lua",
+          "return function(tx, key) tx:add(key, 1) for _ = 1, 9e6 do end return 'done' end" },
+    };
+    struct region_info info;
+    struct buf body = { 0 };
+    start();
+    for (unsigned i = 0; i < STORES; i++) {
+        sim_cluster_crash(cluster, i, SIM_CRASH_KILL, SECOND);
+        sim_cluster_node_config(cluster, i)->procedures.instructions = 20000000;
+    }
+    sim_cluster_run(cluster, 15 * SECOND);
+    push(files, 1);
+    unsigned leader = leader_at('c', &info);
+    for (unsigned i = 0; i < STORES; i++) /* so the first call keeps the turn of large calls */
+        sim_world_stall_lane(sim_cluster_world(cluster, i), ENV_LANE_LOG, 1500 * MS);
+    struct bytes *first = send_to(leader, request("long", "c", 1));
+    pb_encode(&body, &request("long", "d", 2)->base);
+    for (int copy = 0; copy < 2; copy++) {
+        struct asked a = { .ask = { .address = sim_cluster_address(cluster, leader),
+                                    .method = NET_CALL,
+                                    .body = buf_bytes(&body),
+                                    .timeout_ns = 20 * SECOND,
+                                    .deadline_ms = 3000,
+                                    .done = note_end } };
+        net_ask(sim_cluster_client_env(cluster, 0), &a.ask);
+        while (!a.has_ended)
+            sim_cluster_run(cluster, 10 * MS);
+        CHECK_STR(err_name(a.code), "CALL_WAITS");
+        CHECK(a.is_in_line);
+        CHECK_RESULT(first, "done");
+    }
+    buf_free(&body);
+    end_with("c=1 ");
 }
 
 TEST(calls_beyond_the_memory_for_responses_do_nothing)
