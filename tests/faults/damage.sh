@@ -127,6 +127,9 @@ run 3 "$f" backup create "$tmp/incomplete"
 case_of 'the lost keys come back from a backup, as the manual says'
 node_stop
 node_start --accept-loss || die 'the node did not start with --accept-loss'
+until_does "$f" kv get -n orders k00980
+run 0 "$f" kv cas counter --expect 0 x -o json # no version that a lost key may have had is handed out again
+run 0 test "$(grep -oP '"version": *\K\d+' <<<"$out")" -gt $((10 ** 15))
 until_does "$f" restore "$tmp/backup" --namespace orders --as saved
 "$f" kv dump -n saved --from k00980 --to k01020 >"$tmp/lost"
 run 0 "$f" kv load -n orders "$tmp/lost"
@@ -135,6 +138,8 @@ node_start || die 'the repaired node did not start'
 until_does has_all_rows
 until_does "$f" region check
 run 0 ls "$tmp"/alone/data/db/kept-*/*.sst
+run 0 "$f" kv cas other --expect 0 x -o json
+run 0 test "$(grep -oP '"version": *\K\d+' <<<"$out")" -gt $((10 ** 15))
 
 case_of 'writes in the log survive the loss of the deduplication records'
 node_stop

@@ -1,5 +1,6 @@
 #include "write_stop.h"
 
+#include "base/duration.h"
 #include "base/hlc.h"
 #include "base/units.h"
 #include "base/value.h"
@@ -9,6 +10,7 @@
 #include "region/gate.h"
 #include "rewound.h"
 #include "standby.h"
+#include "storage/damage.h"
 #include "txn/step.h"
 
 enum { ADMISSION_BACKOFF_MS = 50 };
@@ -133,11 +135,23 @@ static bool may_found(void *node)
     return node_founding_awaited_store(node) == 0;
 }
 
+/* A store serves the keys that it has given up before the PD leader knows of that. */
+static uint32_t leap_after_loss(const struct node *n)
+{
+    const struct pd_rewinds *all = &node_pd_client_metadata(n->pd_client)->rewinds;
+    struct pd_rewind loss = pd_rewinds_find(all, PD_REWIND_LOSS);
+    if (!n->config.accept_loss || !storage_has_kept_files(n->store) ||
+        node_pd_client_version(n->pd_client) < PD_VERSION_REWINDS)
+        return loss.leap;
+    uint64_t start = region_hlc(n->regions) - hlc_pack((env_now(n->env) - n->opened) / MS, 0);
+    return (uint32_t)u64_max(loss.leap, pd_rewinds_leap_at(start));
+}
+
 /* The other modes use versioned keys only inside, and give their clients stamps. */
 static uint32_t leap_of(void *node, uint32_t ns, uint64_t version)
 {
     const struct node *n = node;
-    uint32_t leap = node_rewound(n, ns, version).leap;
+    uint32_t leap = (uint32_t)u64_max(node_rewound(n, ns, version).leap, leap_after_loss(n));
     enum mode_kind mode = leap != 0 ? node_pd_client_mode(n->pd_client, ns) : MODE_UNKNOWN;
     return mode == MODE_STRONG || mode == MODE_HASH ? leap : 0;
 }

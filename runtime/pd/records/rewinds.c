@@ -111,8 +111,10 @@ static void note_losses(struct pd *pd, struct pd_store_status *s)
         all->recoveries = pd->rewinding.recoveries;
         note(pd, PD_REWIND_RECOVERY, /* used */ 0);
     }
-    if (has_accepted)
+    if (has_accepted) {
         s->loss_noted_at = s->store.starts;
+        note(pd, PD_REWIND_LOSS, /* used */ 0);
+    }
     if (has_recovered || has_accepted) {
         all->loss = all->version = pd->system.stamp(pd->system.self);
         all->unsaved = true;
