@@ -107,31 +107,17 @@ static struct bytes decode(struct import *im, const char *what, struct import_fi
 
 static void check_unique(struct import *im, struct bytes key, struct bytes value)
 {
-    struct import_conflict conflict;
+    uint64_t earlier = 0;
     struct err e = { 0 };
     struct bytes shown = utf8_cut(key, SHOWN_BYTES);
-    if (import_seen_add(im->seen, im->number, key, value, &conflict, &e) != ERR_OK)
+    if (import_seen_add(im->seen, im->number, key, value, &earlier, &e) != ERR_OK)
         import_fail(im, BAD_SYNTAX, "%s; set TMPDIR, or give --last-wins", e.msg);
-    else if (conflict.later != 0)
+    else if (earlier != 0)
         import_fail(im, BAD_ROW,
                     "its key \"%.*s\" has another value in %s %" PRIu64
                     ": choose a --key that is unique, or give --last-wins",
                     (int)shown.len, (const char *)shown.data, import_unit(im->options.format),
-                    conflict.earlier);
-}
-
-/* Compares the rows that were too far apart for check_unique(). */
-static void check_all_unique(struct import *im)
-{
-    struct import_conflict conflict;
-    struct err e = { 0 };
-    if (import_seen_end(im->seen, &conflict, &e) != ERR_OK)
-        import_fail(im, BAD_FILE, "all is stored, but a key may have had two values: %s", e.msg);
-    else if (conflict.later != 0)
-        import_fail(im, BAD_FILE,
-                    "%ss %" PRIu64 " and %" PRIu64 " give one key different values, and the later "
-                    "one is stored: correct the file and load it again, or give --last-wins",
-                    import_unit(im->options.format), conflict.earlier, conflict.later);
+                    earlier);
 }
 
 const char *import_unit(enum import_format format)
@@ -313,7 +299,7 @@ struct import *import_new(const struct import_options *options)
     if (options->value == NULL)
         im->options.value = options->no_header ? "2" : "value";
     if (!options->last_wins)
-        im->seen = import_seen_new(options->keys_in_memory, options->skip);
+        im->seen = import_seen_new(options->keys_in_memory);
     if (options->format == IMPORT_CSV)
         im->csv = import_csv_new(im);
     else
@@ -338,8 +324,6 @@ const struct import_error *import_feed(struct import *im, struct bytes bytes, bo
     }
     if (im->held.number != 0 && (is_last || import_failed(im)))
         refuse_held(im);
-    if (is_last && !import_failed(im) && im->seen != NULL)
-        check_all_unique(im);
     return import_failed(im) ? &im->error : NULL;
 }
 

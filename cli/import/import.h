@@ -31,6 +31,7 @@ struct import_options {
     bool all_rows;         /* a repeated header and a row of totals are data, and no error */
     bool last_wins;        /* a key may have several values */
     bool no_expiry;        /* an item with an expiry or a lease is no error */
+    bool no_flags;         /* nor is one of Consul with flags */
     size_t keys_in_memory; /* see seen.h; 0: the default */
     uint64_t skip;         /* rows up to this number are left out, even invalid ones */
     /* Gets a row, whose bytes are borrowed. The key is not empty. */

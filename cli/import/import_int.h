@@ -8,7 +8,7 @@
 #include "totals.h"
 
 enum { IMPORT_ROW_BYTES_MAX = 4 << 20 }; /* of a cell, or of an item's JSON */
-enum import_note { NOTE_TITLE, NOTE_SPACES, NOTE_CONSUL, NOTE_FLAGS };
+enum import_note { NOTE_TITLE, NOTE_SPACES, NOTE_CONSUL };
 
 struct import {
     struct import_options options; /* `key` and `value` are never NULL */

@@ -113,8 +113,8 @@ TEST(import_finds_a_key_with_two_values_beyond_its_memory)
                                                                      .row = count_row,
                                                                      .user = &count });
             const struct import_error *error = import_feed(im, buf_bytes(&file), true);
-            char *want = must_format("rows %d and %d give one key", twice + 1, ROWS + 1);
-            CHECK_EQ(count, ROWS + 1);
+            char *want = must_format("has another value in row %d:", twice + 1);
+            CHECK_EQ(count, ROWS + !differs);
             CHECK_EQ(error != NULL, differs);
             if (error != NULL)
                 CHECK_CONTAINS(error->err.msg, want);
@@ -273,6 +273,9 @@ TEST(import_reads_exports_of_etcd_and_consul)
     READS("{\"kvs\":[{\"key\":\"azE=\"},{\"key\":\"azI=\",\"value\":\"djE=\"}]}", "1:k1=|2:k2=v1|");
     READS("{\"header\":{},\"kvs\":[],\"more\":true}", "!0 etcd has more keys");
     READS("[{\"key\":\"user\",\"flags\":0,\"value\":\"djE=\"}]", "(this is an e)1:user=v1|");
+    READS("[{\"key\":\"user\",\"flags\":7,\"value\":\"djE=\"}]", "(this is an e)!1 it has flags");
+    READS("[{\"key\":\"user\",\"flags\":7,\"value\":\"djE=\"}]", "(this is an e)1:user=v1|",
+          .no_flags = true);
     READS("[{\"Key\":\"a/\",\"Value\":null,\"ModifyIndex\":1}]", "(this is an e)1:a/=|");
 }
 

@@ -138,8 +138,9 @@ static void read_object(struct import_json *j, const struct import_object *item)
                     j->source == ETCD ? "a lease" : "\"expires_ms\", which counts only in a dump");
     for (size_t i = 0; i < item->count && j->source == PLAIN; i++)
         import_totals_cell(&im->totals, item->values[i]);
-    if (j->source == CONSUL && (is_positive(item, "flags") || is_positive(item, "Flags")))
-        import_note(im, NOTE_FLAGS, "item %" PRIu64 " has flags; flags are not stored", im->number);
+    if (j->source == CONSUL && !im->options.no_flags &&
+        (is_positive(item, "flags") || is_positive(item, "Flags")))
+        import_fail(im, BAD_ROW, "it has flags, which are not stored: --no-flags accepts that");
     struct import_field key = read_field(j, item, /* is_key */ true, &key_room);
     import_row(im, key,
                im->options.record ? (struct import_field){ import_trim(buf_bytes(&j->item)), false }
