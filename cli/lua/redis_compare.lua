@@ -70,9 +70,6 @@ function pair:recall(held, empty)
   self.elements, self.room = { members = empty.members, values = empty.values, bytes = 0 }, room
 end
 
----@param what string
-function pair:leave_out(what) self.run:warn_once(what, '%s are left out, as in %s', what, client.quoted(self.key)) end
-
 ---@param slot kv.RedisSlot
 ---@return any
 function pair:reply(slot)

@@ -23,7 +23,7 @@ local PROBE = 'flotilla-import:probe'
 ---@field run kv.RedisRun
 ---@field suffix string of the name under which a key is written; empty: it is written in place
 ---@field staged string[] keys that are whole under that name
----@field written { key: string, is_expiry: boolean?, is_last: boolean?, refusal: string? }[] commands that await their reply
+---@field written { key: string, is_expiry: boolean?, is_claim: boolean?, is_last: boolean?, refusal: string? }[] await replies
 ---@field refusal? string the first error of the key whose replies are being read
 ---@field refused string[] keys that the target has only in part
 
@@ -72,7 +72,9 @@ local function flush(w)
   local run = w.run
   run.bytes = run.bytes + run.target.output_bytes
   for _, command in ipairs(w.written) do
-    local refusal = client.error_of(run.target:receive()) or command.refusal
+    local reply = run.target:receive()
+    local refusal = client.error_of(reply) or command.refusal
+    if command.is_claim and not refusal and not w.refusal and not reply[1] then run:lose_pending(command.key) end
     if refusal and refusal:find '^NOPERM' then run.writes = run.writes - 1 end
     if not command.is_expiry then
       w.refusal = w.refusal or refusal
@@ -138,7 +140,7 @@ local function copy_key(w, found)
     words[at] = key .. w.suffix
     run.target:send(words)
     run.writes = run.writes + 1
-    w.written[#w.written + 1] = { key = key, is_expiry = is_expiry }
+    w.written[#w.written + 1] = { key = key, is_expiry = is_expiry, is_claim = words[1] == 'XCLAIM' }
   end
   local function read(words, is_expiry)
     local reply = run.source:ask(words)

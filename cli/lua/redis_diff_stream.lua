@@ -180,7 +180,7 @@ local function compare_pending(c, stream, group)
   merge(rows(c.source), rows(c.target), function(id, want, have)
     if not want then return c:fix { 'XACK', c.key, group, id } end
     if have and pending.is_same(want, have) and not (c.may_fix and pending.is_claimed_since(want, have)) then return end
-    if not has_entry(c, stream, id) then return c:leave_out 'pending entries that are no longer in their stream' end
+    if not has_entry(c, stream, id) then return c.run:lose_pending(c.key) end
     c:fix(pending.claim(c.key, group, want))
   end)
 end

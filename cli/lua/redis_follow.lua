@@ -248,7 +248,7 @@ end
 local function finish(f)
   local run, before = f.run, look(f)
   note('finishing: %s left to copy', client.keys_text(f.backlog:size()))
-  run.warnings = {} -- the user decides now, so all that still holds is said again
+  run.warnings, run.lacks_pending = {}, nil -- the user decides now, so all that still holds is said again
   if before.is_replica then cli.warn('%s is a replica: writes that its master has not sent yet are not copied', run.source.address) end
   for _, database in ipairs(run.databases) do
     if database.streams and database.streams.dropped > 0 then f.reason = f.reason or 'the streams are too many to remember' end

@@ -124,7 +124,7 @@ function import.run(given, address)
     is_good = is_good and counts.missing + counts.different + counts.surplus == 0 and not counts.is_outdated
   end
   cli.show(cli.record('keys skipped databases libraries deleted quiet compared missing different surplus', result))
-  return is_good and cli.OK or cli.NO
+  return is_good and not run.lacks_pending and cli.OK or cli.NO
 end
 
 return import

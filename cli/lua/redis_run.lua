@@ -38,6 +38,7 @@ local SKEW_MS_MAX = 5000
 ---@field is_in_doubt? boolean the copy may be wrong, as a warning has said
 ---@field has_unchosen? boolean the target had keys in a database that is empty in the source, when that was last checked
 ---@field lacks_library? boolean a server has refused one
+---@field lacks_pending? boolean an entry that is no longer in its stream, which the user has not chosen to drop
 ---@field lacks_expiry? boolean of fields, which a server has refused
 local run = {}
 run.__index = run
@@ -207,6 +208,15 @@ end
 function run:doubt(subject, ...)
   self.is_in_doubt = true
   self:warn_once(subject, ...)
+end
+
+--- Notes that a stream's copy lacks a pending id, because no command can make one pending whose entry is gone.
+---@param key string
+function run:lose_pending(key)
+  if self.given.drop_dangling then return end
+  self.lacks_pending = true
+  self:warn_once('pending', 'pending entries that are no longer in their stream cannot be copied, as in %s: ' ..
+    'acknowledge them in Redis with XACK, or give --drop-dangling', client.quoted(key))
 end
 
 --- Prints a warning about a key, unless there have been many.

@@ -37,7 +37,7 @@ kill_redis() {
 start_import() {
     rm -f "$tmp/finish"
     : >"$tmp/said"
-    REDISCLI_AUTH=secret env --default-signal=INT "$f" redis import "127.0.0.1:$from" --to "127.0.0.1:$to" --from-user import \
+    REDISCLI_AUTH=secret env --default-signal=INT "$f" redis import "127.0.0.1:$from" --to "127.0.0.1:$to" --from-user import --drop-dangling \
         --follow --yes --finish-file "$tmp/finish" -o json "$@" >"$tmp/result" 2>>"$tmp/said" </dev/null &
     follower=$!
 }

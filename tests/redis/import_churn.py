@@ -71,7 +71,8 @@ def wait_for(condition: Callable[[], bool]) -> None:
 
 fill()
 follower = subprocess.Popen([sys.argv[4], "redis", "import", f"127.0.0.1:{sys.argv[1]}",
-                             "--follow", "--finish-file", sys.argv[3], "--verify"])
+                             "--follow", "--finish-file", sys.argv[3], "--verify",
+                             "--drop-dangling"])
 try:
     for _ in range(1500):
         change()

@@ -139,6 +139,16 @@ xclaim stream g ada 0 1-1|its consumer groups differ
 function flush|"shop" in database 0 is missing
 END
 
+case_of 'a pending entry that is no longer in its stream'
+on old 'xadd trimmed 1-1 a 1; xgroup create trimmed g 0; xreadgroup group g ada streams trimmed >; xtrim trimmed maxlen 0'
+for option in --merge --verify; do
+    run 1 import $option
+    errs 'no longer in their stream cannot be copied, as in "trimmed"'
+    run 0 import $option --drop-dangling
+done
+on old 'del trimmed'
+on new 'del trimmed'
+
 case_of 'what XNACK leaves behind: no consumer, and the highest count of deliveries'
 run 0 old xclaim stream g ada 0 1-1 retrycount 9223372036854775807
 run 0 import --merge
