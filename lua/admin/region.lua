@@ -96,20 +96,19 @@ local function all_pages(verb)
   end
 end
 
---- Returns the `run` of a command with the argument KEY. It warns if KEY looks as if it was copied from `region list`. There,
---- "1:k5" means the key k5 in namespace 1. As an argument it is taken literally.
+--- Returns the `run` of a command with the argument KEY. It refuses a KEY that looks as if it was copied from `region list`,
+--- where "1:k5" means the key k5 in namespace 1, unless the namespace is named.
 ---@param verb string
 ---@return fun(cli: kv.Cli, arguments: table): integer?
 local function with_key(verb)
   return function(cli, arguments)
+    local id, key = arguments.key:match '^(%d+):(.*)'
     arguments.key, arguments.parts = cli.decode('the key', arguments.key), nil
     cli.connect()
-    local id, key = arguments.key:match '^(%d+):(.*)'
     for _, ns in ipairs(id and not arguments.namespace and cli.ask 'namespace.list' or {}) do
       if ns.id == tonumber(id) then
-        cli.warn('note: "%s" is treated as a literal key that begins with "%s:"\n'
-          .. 'if you mean the key "%s" of namespace %s, as shown by region list, use -n %s and "%s"',
-          arguments.key, ns.id, key, ns.name, ns.name, key)
+        cli.usage('"%s" may be copied from region list: for the key "%s" of that namespace, give -n %s and "%s"; '
+          .. 'for a key that begins with "%s:", add -n default', arguments.key, key, ns.name, key, id)
       end
     end
     return cli.run(verb, arguments)
