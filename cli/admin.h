@@ -8,3 +8,6 @@
  * it), or prints an error and returns the exit code. */
 int admin_call(struct cli *cli, const char *verb, const struct value *arguments,
                struct value **ret);
+/* Like admin_call(), but prints nothing. NULL: it has failed, as `error` says. */
+struct value *admin_ask(struct cli *cli, const char *verb, const struct value *arguments,
+                        struct flotilla_error *error);

@@ -11,6 +11,7 @@
 #include "base/txn_wire.h"
 #include "base/value_msgpack.h"
 #include "data/expiry.h"
+#include "data/indexed.h"
 #include "date.h"
 #include "flotilla/procedure.h"
 #include "new_file.h"
@@ -33,6 +34,12 @@ PRIMITIVE(client_error)
     struct flotilla_error error = { .code = (int)value_get_number(in, "number", 0) };
     snprintf(error.message, sizeof error.message, "%s", field(r, in, "message"));
     return cli_error(r->cli, &error);
+}
+
+/* Fails if a plain write of the `key` would bypass the indexes of a table. */
+PRIMITIVE(guard_indexes)
+{
+    return indexed_guard_key(r->cli, value_get_bytes(in, "key", BYTES("")));
 }
 
 /* ---- Texts ---- */
@@ -285,19 +292,12 @@ PRIMITIVE(verify_json)
 }
 
 const struct primitive primitives_data[] = {
-    { "open_namespace", open_namespace },
-    { "client_error", client_error },
-    { "parse_coding", parse_coding },
-    { "parse_duration", parse_duration },
-    { "parse_stamp", parse_stamp },
-    { "print_time", print_time },
-    { "encode", encode },
-    { "pack_json", pack_json },
-    { "unpack", unpack },
-    { "call_procedure", call_procedure },
-    { "make_key_file", make_key_file },
-    { "check_key_file", check_key_file },
-    { "read_assertion", read_assertion },
-    { "verify_json", verify_json },
-    { 0 },
+    { "open_namespace", open_namespace }, { "client_error", client_error },
+    { "guard_indexes", guard_indexes },   { "parse_coding", parse_coding },
+    { "parse_duration", parse_duration }, { "parse_stamp", parse_stamp },
+    { "print_time", print_time },         { "encode", encode },
+    { "pack_json", pack_json },           { "unpack", unpack },
+    { "call_procedure", call_procedure }, { "make_key_file", make_key_file },
+    { "check_key_file", check_key_file }, { "read_assertion", read_assertion },
+    { "verify_json", verify_json },       { 0 },
 };

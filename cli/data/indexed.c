@@ -4,14 +4,14 @@
 
 #include "base/msgpack.h"
 #include "base/must.h"
-#include "flotilla/txn.h"
+#include "client/call.h"
 
 /* A part of a key that is text, such as a name, is TEXT_TAG, the text, 00 01 (base/key_parts.h). */
 enum { TEXT_TAG = 0xB0 };
-static const char states[] = "\xB0.tables\x00\x01";
+static const char states[] = "\xB0.tables\x00\x01\xB0"; /* a table's name follows */
 enum { STATES_LEN = sizeof states - 1 };
 
-bool indexed_is_state(struct bytes key)
+static bool is_state(struct bytes key)
 {
     return bytes_starts_with(key, bytes_from(states, STATES_LEN));
 }
@@ -19,7 +19,7 @@ bool indexed_is_state(struct bytes key)
 /* Returns the name of the table that a key would belong to. A table's name has neither a dot nor a zero byte. */
 static struct bytes table_of(struct bytes key)
 {
-    size_t start = indexed_is_state(key) ? STATES_LEN : 0, end = start + 1;
+    size_t start = is_state(key) ? STATES_LEN - 1 : 0, end = start + 1;
     if (key.len <= start || key.data[start] != TEXT_TAG)
         return BYTES("");
     while (end < key.len && key.data[end] != '.' && key.data[end] != 0)
@@ -27,37 +27,62 @@ static struct bytes table_of(struct bytes key)
     return bytes_from(key.data + start + 1, end - start - 1);
 }
 
+/* Returns the rest of a map from the value of a field on; empty: it has no such field. */
+static struct bytes find_field(struct bytes in, const char *field)
+{
+    struct msgpack_token map, name;
+    if (!msgpack_next(&in, &map) || map.kind != MSGPACK_MAP)
+        return BYTES("");
+    while (msgpack_next(&in, &name) && name.kind == MSGPACK_STR) {
+        if (bytes_equal(name.bytes, BYTES(field)))
+            return in;
+        if (msgpack_skip(&in, NULL) != ERR_OK)
+            break;
+    }
+    return BYTES("");
+}
+
 /* `state` is a flotilla.TableState of lua/app/tables/state.lua. One that cannot be read may have indexes. */
 static bool has_indexes(struct bytes state)
 {
-    struct msgpack_token map, name, indexes;
-    if (!msgpack_next(&state, &map) || map.kind != MSGPACK_MAP)
-        return true;
-    while (msgpack_next(&state, &name) && name.kind == MSGPACK_STR) {
-        if (bytes_equal(name.bytes, BYTES("indexes")))
-            return !msgpack_next(&state, &indexes) ||
-                   (indexes.kind != MSGPACK_MAP && indexes.kind != MSGPACK_LIST) ||
-                   indexes.count > 0;
-        if (msgpack_skip(&state, NULL) != ERR_OK)
-            break;
+    struct msgpack_token indexes;
+    struct bytes field = find_field(state, "indexes");
+    return !msgpack_next(&field, &indexes) ||
+           (indexes.kind != MSGPACK_MAP && indexes.kind != MSGPACK_LIST) || indexes.count > 0;
+}
+
+bool indexed_mark_loaded(struct bytes key, struct bytes value, struct buf *out)
+{
+    struct msgpack_writer w = { .out = out };
+    struct msgpack_token map;
+    struct bytes pairs = value;
+    if (!is_state(key) || !has_indexes(value) || !msgpack_next(&pairs, &map) ||
+        map.kind != MSGPACK_MAP)
+        return false;
+    bool is_marked = find_field(value, "is_loaded").len > 0;
+    msgpack_put_map(&w, (size_t)map.count + !is_marked);
+    msgpack_put_raw(&w, pairs);
+    if (!is_marked) {
+        msgpack_put_str(&w, BYTES("is_loaded"));
+        msgpack_put_bool(&w, true);
     }
+    must(w.rc);
     return true;
 }
 
-static int read_tables(struct indexed *x, struct cli *cli, struct flotilla_error *error)
+static err_t read_tables(struct indexed *x, struct cli *cli, struct err *e)
 {
     struct flotilla_range range = { 0 };
-    struct flotilla_scan *scan;
+    struct flotilla_scan *scan = NULL;
+    struct flotilla_error error = { 0 };
     struct flotilla_row row;
     uint8_t end[FLOTILLA_KEY_MAX];
-    bool is_txn;
-    int rc = cli_has_mode(cli, "txn", &is_txn, error);
-    if (rc != FLOTILLA_OK || !is_txn)
-        return rc;
+    bool is_txn = true;
+    if (x->is_read || cli->ns == FLOTILLA_NAMESPACE || cli_given(cli, "bypass-indexes") != NULL)
+        return ERR_OK;
     (void)flotilla_range_prefix(&range, flotilla_bytes(states, STATES_LEN), end);
-    if ((rc = flotilla_scan(cli->db, cli->ns, &range, &scan, error)) != FLOTILLA_OK)
-        return rc;
-    while (flotilla_scan_next(scan, &row, error)) {
+    (void)flotilla_scan_items(cli->db, cli->ns, &range, &scan, &error);
+    while (error.code == FLOTILLA_OK && flotilla_scan_next(scan, &row, &error)) {
         if (!has_indexes(bytes_from(row.value.data, row.value.len)))
             continue;
         must_grow(x->tables, x->cap, x->count + 1);
@@ -65,21 +90,33 @@ static int read_tables(struct indexed *x, struct cli *cli, struct flotilla_error
         must_append(&x->tables[x->count++], table_of(bytes_from(row.key.data, row.key.len)));
     }
     flotilla_scan_close(scan);
-    return error->code;
+    x->is_read = error.code == FLOTILLA_OK || error.code == FLOTILLA_MODE_MISMATCH ||
+                 (error.code == FLOTILLA_PERMISSION_DENIED &&
+                  cli_has_mode(cli, "txn", &is_txn, NULL) == FLOTILLA_OK && !is_txn);
+    return x->is_read
+               ? ERR_OK
+               : err_set(e, ERR_FAILED_PRECONDITION,
+                         "it may belong to a table with indexes; if not, give --bypass-indexes. "
+                         "The tables cannot be read: %s",
+                         error.message);
 }
 
-int indexed_find(struct indexed *x, struct cli *cli, struct bytes key, struct bytes *table,
-                 struct flotilla_error *error)
+static err_t refuse(const struct buf *table, struct err *e)
+{
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "it belongs to the table \"%.*s\", whose indexes a plain write does not update. "
+                   "Use a procedure; or stop the app's writers, give --bypass-indexes, and then "
+                   "run flotilla app indexes --rebuild",
+                   (int)table->len, (const char *)table->data);
+}
+
+err_t indexed_check(struct indexed *x, struct cli *cli, struct bytes key, struct err *e)
 {
     struct bytes name = table_of(key);
-    *table = BYTES("");
-    if (name.len == 0)
-        return FLOTILLA_OK;
-    int rc = x->is_read ? FLOTILLA_OK : read_tables(x, cli, error);
-    x->is_read = rc == FLOTILLA_OK;
-    for (size_t i = 0; i < x->count; i++)
+    err_t rc = name.len > 0 ? read_tables(x, cli, e) : ERR_OK;
+    for (size_t i = 0; name.len > 0 && rc == ERR_OK && i < x->count; i++)
         if (bytes_equal(buf_bytes(&x->tables[i]), name))
-            *table = name;
+            rc = refuse(&x->tables[i], e);
     return rc;
 }
 
@@ -88,4 +125,49 @@ void indexed_free(struct indexed *x)
     for (size_t i = 0; i < x->count; i++)
         buf_free(&x->tables[i]);
     free(x->tables);
+}
+
+int indexed_guard_key(struct cli *cli, struct bytes key)
+{
+    struct indexed x = { 0 };
+    struct err e = { 0 };
+    err_t rc = indexed_check(&x, cli, key, &e);
+    indexed_free(&x);
+    return rc == ERR_OK ? CLI_OK : cli_fail(cli, CLI_FAILED, "the key was not changed: %s", e.msg);
+}
+
+/* Returns true if the range has room for a key that begins with `head`, `name` and `tail`. */
+static bool meets(const struct flotilla_range *range, struct bytes head, struct bytes name,
+                  struct bytes tail)
+{
+    struct buf prefix = { 0 };
+    struct bytes start = bytes_from(range->start.data, range->start.len),
+                 end = bytes_from(range->end.data, range->end.len);
+    must_append(&prefix, head);
+    must_append(&prefix, name);
+    must_append(&prefix, tail);
+    bool is_met = bytes_starts_with(start, buf_bytes(&prefix)) ||
+                  (bytes_compare(start, buf_bytes(&prefix)) < 0 &&
+                   (end.len == 0 || bytes_compare(buf_bytes(&prefix), end) < 0));
+    buf_free(&prefix);
+    return is_met;
+}
+
+int indexed_guard_range(struct cli *cli, const struct flotilla_range *range)
+{
+    struct indexed x = { 0 };
+    struct err e = { 0 };
+    struct bytes text = bytes_from(states, 1), text_end = bytes_from("", 1), none = BYTES("");
+    err_t rc = meets(range, text, none, none) ? read_tables(&x, cli, &e) : ERR_OK;
+    for (size_t i = 0; rc == ERR_OK && i < x.count; i++) {
+        struct bytes name = buf_bytes(&x.tables[i]);
+        if (meets(range, text, name, text_end) || meets(range, text, name, BYTES(".")) ||
+            meets(range, bytes_from(states, STATES_LEN), name, text_end))
+            rc = refuse(&x.tables[i], &e);
+    }
+    indexed_free(&x);
+    return rc == ERR_OK
+               ? CLI_OK
+               : cli_fail(cli, CLI_FAILED,
+                          "nothing was deleted, because of a part of the range: %s", e.msg);
 }

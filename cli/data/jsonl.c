@@ -34,7 +34,27 @@ err_t jsonl_add_expiry(uint64_t expires_ms, struct buf *out)
     return buf_printf(out, ",\"expires_ms\":%" PRIu64 "}\n", expires_ms);
 }
 
+static const char *const edges[] = {
+    [JSONL_BEGIN] = ",\"dump\":\"begin\"}", [JSONL_END] = ",\"dump\":\"end\"}"
+};
+
+err_t jsonl_add_edge(enum jsonl_edge edge, struct buf *out)
+{
+    out->len -= strlen("}\n");
+    return buf_printf(out, "%s\n", edges[edge]);
+}
+
 /* ---- Reading ---- */
+
+enum jsonl_edge jsonl_edge_of(struct bytes line)
+{
+    for (enum jsonl_edge edge = JSONL_BEGIN; edge <= JSONL_END; edge++) {
+        size_t len = strlen(edges[edge]);
+        if (line.len >= len && memcmp(line.data + line.len - len, edges[edge], len) == 0)
+            return edge;
+    }
+    return JSONL_INSIDE;
+}
 
 /* Reads the key or the value of a line into `ret`. The line must have exactly one of two fields: `name` (such as "key")
  * or `text_name` ("key_text"). The field `name` is base64, unless `is_text` is set. The field `text_name` is always
@@ -63,11 +83,8 @@ static err_t read_field(const struct value *line, const char *name, const char *
 /* Refuses a line that has a field with an unknown name. */
 static err_t check_names(const struct value *line, struct err *e)
 {
-    static const char *const known[] = { "key",        "key_text", "value",
-                                         "value_text", "version",  "expires_ms" };
-    if (line->count == 1 && value_get_bool(line, "incomplete", false))
-        return err_set(e, ERR_INVALID_ARGUMENT,
-                       "the dump ends here because it failed or was interrupted: make it again");
+    static const char *const known[] = { "key",     "key_text",   "value", "value_text",
+                                         "version", "expires_ms", "dump" };
     for (size_t i = 0; i < line->count; i++) {
         bool found = false;
         for (size_t k = 0; k < sizeof known / sizeof known[0]; k++)

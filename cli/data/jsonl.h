@@ -13,7 +13,8 @@
  * has padding or the file begins with an empty line. `kv dump` writes that line if its first lines have no padding.
  * For any other file the user has to choose (kv load --text or --base64).
  *
- * A dump that has failed or was interrupted ends with JSONL_INCOMPLETE, which no load accepts. */
+ * The first row of a dump ends with "dump":"begin", and the last one with "dump":"end". So a load notices a dump that
+ * was cut short at the end of a line. A dump of one row needs neither, and one without rows is an empty line. */
 #pragma once
 
 #include "base/buf.h"
@@ -23,7 +24,7 @@ enum { JSONL_LINE_MAX = 4 << 20 };
 /* The first lines end at one of these limits. */
 enum { JSONL_FIRST_LINES = 500, JSONL_FIRST_BYTES = 512 << 10 };
 
-#define JSONL_INCOMPLETE "{\"incomplete\":true}\n"
+enum jsonl_edge { JSONL_INSIDE, JSONL_BEGIN, JSONL_END };
 
 struct jsonl_row {
     struct buf key, value;           /* owned */
@@ -37,6 +38,10 @@ MUST_USE err_t jsonl_write(struct bytes key, struct bytes value, bool versioned,
                            struct buf *out);
 /* Adds an expiry, unless it is 0, to the line that jsonl_write() has just appended. */
 MUST_USE err_t jsonl_add_expiry(uint64_t expires_ms, struct buf *out);
+/* Makes the last line of `out` the first or last row of its dump. */
+MUST_USE err_t jsonl_add_edge(enum jsonl_edge edge, struct buf *out);
+/* Looks only at the end of a line, which has no newline. */
+enum jsonl_edge jsonl_edge_of(struct bytes line);
 /* Reads a line, without its newline. `is_text`: the fields "key" and "value" are text, not base64.
  * ERR_INVALID_ARGUMENT: `e` says what is wrong with the line. The caller frees `*ret` with
  * jsonl_row_free(). */

@@ -5,10 +5,12 @@
 
 #include "at.h"
 #include "base/hlc.h"
+#include "base/keys.h"
 #include "base/units.h"
 #include "client/call.h"
 #include "expiry.h"
 #include "flotilla/snapshot.h"
+#include "indexed.h"
 #include "kv_range.h"
 #include "progress.h"
 #include "show.h"
@@ -57,6 +59,15 @@ static int read_arguments(struct cli *cli, int argc, char **argv, struct kv_argu
     return code;
 }
 
+/* Like read_arguments(), for a key that the command is going to write. */
+static int read_write_arguments(struct cli *cli, int argc, char **argv, struct kv_arguments *ret)
+{
+    int code = read_arguments(cli, argc, argv, ret);
+    if (code == CLI_OK && (code = indexed_guard_key(cli, buf_bytes(&ret->key))) != CLI_OK)
+        kv_arguments_free(ret);
+    return code;
+}
+
 /* Applies the options --stale, --at-least and --at, like at_snapshot(). */
 static int choose_moment(struct cli *cli, uint64_t *snapshot)
 {
@@ -85,7 +96,7 @@ static const char *printable_key(const struct buf *key, char out[120])
 static int run_put(struct cli *cli, int argc, char **argv)
 {
     struct kv_arguments args;
-    int code = read_arguments(cli, argc, argv, &args);
+    int code = read_write_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
         return code;
     struct flotilla_error error;
@@ -259,7 +270,7 @@ static int run_cas(struct cli *cli, int argc, char **argv)
         return cli_usage(
             cli, "--expect N is missing: the version that the key must have; 0: it must be absent");
     struct kv_arguments args;
-    int code = read_arguments(cli, argc, argv, &args);
+    int code = read_write_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
         return code;
     struct flotilla_value current = { 0 };
@@ -319,17 +330,6 @@ static void use_exactly_once(struct cli *cli)
         flotilla_set_exactly_once(cli->db, !is_eventual);
 }
 
-/* In the modes txn and redis, the versioned keys are the raw ones. */
-static int has_two_key_spaces(struct cli *cli, bool *ret, struct flotilla_error *error)
-{
-    bool is_txn = false, is_redis = false;
-    int rc = cli_has_mode(cli, "txn", &is_txn, error);
-    if (rc == FLOTILLA_OK && !is_txn)
-        rc = cli_has_mode(cli, "redis", &is_redis, error);
-    *ret = rc == FLOTILLA_OK && !is_txn && !is_redis;
-    return rc;
-}
-
 /* Fails if a versioned key has the name of the raw key that was deleted. The delete itself has succeeded, so it is no
  * error if that cannot be told, as for a user who may only write, or beyond a quota of requests. */
 static int check_none_left(struct cli *cli, const struct buf *key)
@@ -338,11 +338,15 @@ static int check_none_left(struct cli *cli, const struct buf *key)
     struct flotilla_value value = { 0 };
     struct flotilla_error error;
     char name[120];
+    uint8_t after[KEYS_LEN_MAX];
     bool is_left = false;
     flotilla_set_timeout(cli->db, CHECK_MS);
+    struct bytes end = keys_after(buf_bytes(key), after);
+    struct flotilla_range range = { .start = to_client(key),
+                                    .end = flotilla_bytes(end.data, end.len) };
     if (flotilla_cas_get(cli->db, cli->ns, to_client(key), &value, &error) == FLOTILLA_OK &&
         value.found)
-        (void)has_two_key_spaces(cli, &is_left, &error);
+        (void)kv_has_two_key_spaces(cli, range, &is_left, &error);
     flotilla_value_free(&value);
     return !is_left ? CLI_OK
                     : cli_fail(cli, CLI_NO,
@@ -364,7 +368,7 @@ static int check_only_raw(struct cli *cli, struct flotilla_range range)
         flotilla_scan_next(scan, &row, &error);
     flotilla_scan_close(scan);
     if (has_versioned)
-        (void)has_two_key_spaces(cli, &has_versioned, &error);
+        (void)kv_has_two_key_spaces(cli, range, &has_versioned, &error);
     if (error.code != FLOTILLA_OK && error.code != FLOTILLA_MODE_MISMATCH)
         return cli_error(cli, &error);
     if (!has_versioned)
@@ -419,6 +423,8 @@ static int run_delete_range(struct cli *cli)
             "use --hex --from 00, or drop the namespace");
     bool raw = cli_given(cli, "raw") != NULL, cas = cli_given(cli, "cas") != NULL;
     int code = kv_range_read(cli, &r);
+    if (code == CLI_OK)
+        code = indexed_guard_range(cli, &r.range);
     if (code == CLI_OK && !raw && !cas)
         code = check_only_raw(cli, r.range);
     if (code == CLI_OK)
@@ -444,7 +450,7 @@ static int run_delete(struct cli *cli, int argc, char **argv)
     if (cas && cli_given(cli, "raw") != NULL)
         return cli_usage(cli, "--raw with --cas is for a range");
     struct kv_arguments args;
-    int code = read_arguments(cli, argc, argv, &args);
+    int code = read_write_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
         return code;
     struct flotilla_error error;
@@ -504,7 +510,7 @@ static int run_expire(struct cli *cli, int argc, char **argv)
     if ((cli_given(cli, "never") != NULL) ==
         (cli_given(cli, "ttl") != NULL || cli_given(cli, "lease") != NULL))
         return cli_usage(cli, "give one of --ttl, --lease and --never");
-    int code = read_arguments(cli, argc, argv, &args);
+    int code = read_write_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
         return code;
     code = expiry_read(cli, &room, &expiry);
@@ -530,56 +536,64 @@ static bool read_limit(struct cli *cli, uint64_t *limit, int *code)
     return text == NULL || cli_number(cli, "--limit", text, UINT64_MAX - 1, limit, code);
 }
 
-/* Closes the scan, and returns the exit code. */
-static int end_rows(struct show_rows *rows, struct flotilla_scan *scan, bool over_limit,
-                    const struct flotilla_error *error)
+/* Returns the exit code. */
+static int end_rows(struct show_rows *rows, bool over_limit, const struct flotilla_error *error)
 {
     struct cli *cli = rows->cli;
     show_rows_end(rows);
-    flotilla_scan_close(scan);
     if (over_limit)
         return cli_fail(cli, CLI_OK, "there are more rows; --limit N shows N of them, 0 all");
     return error->code == FLOTILLA_OK ? CLI_OK : cli_error(cli, error);
 }
 
-/* Scans a range and prints its rows. `limit`: the most rows to print; 0: all. Returns the exit code. */
-static int print_range(struct cli *cli, enum cli_coding coding, bool cas, bool keys_only,
-                       uint64_t limit, struct flotilla_range *range)
+/* Prints the rows of a scan. `limit`: the most rows to print; 0: all. Returns the exit code.
+ *
+ * Among raw keys, a versioned one shows its version in a last field. Raw output leaves that out, because all its lines
+ * have the same columns. */
+static int print_rows(struct cli *cli, struct kv_scan *scan, const struct kv_range *r,
+                      uint64_t limit)
 {
-    struct flotilla_scan *scan;
+    struct show_rows rows;
+    struct flotilla_error error = { 0 };
+    const struct flotilla_row *row;
+    bool over_limit = false, is_only_versioned = scan->raw.scan == NULL,
+         is_mixed = !is_only_versioned && scan->versioned.has_row && cli->format != CLI_RAW;
+    show_rows_begin(&rows, cli, r->coding, SCAN_CUT);
+    while ((row = kv_scan_next(scan, &error)) != NULL &&
+           !(over_limit = limit != 0 && rows.count == limit)) {
+        struct value *v = show_rows_add(&rows);
+        value_put_bytes(value_set(v, "key"), from_client(row->key));
+        if (is_only_versioned)
+            value_set_u64(v, "version", row->version);
+        if (!r->range.keys_only)
+            value_put_bytes(value_set(v, "value"), from_client(row->value));
+        if (is_mixed && scan->returned == &scan->versioned)
+            value_set_u64(v, "version", row->version);
+        else if (is_mixed && cli->format == CLI_TABLE)
+            value_set_text(v, "version", "");
+    }
+    return end_rows(&rows, over_limit, &error);
+}
+
+static int print_range(struct cli *cli, struct kv_range *r, uint64_t limit)
+{
+    struct kv_scan scan;
     struct flotilla_error error;
     uint64_t snapshot = 0;
     int code = choose_moment(cli, &snapshot);
     if (code != CLI_OK)
         return code;
     /* Request one extra row, to find out whether the range has more than `limit` rows. */
-    range->limit = limit == 0 ? 0 : limit + 1;
-    range->keys_only = keys_only;
-    bool reverse = cli_given(cli, "reverse") != NULL;
-    int rc = snapshot != 0
-                 ? flotilla_snapshot_scan(cli->db, cli->ns, snapshot, range, reverse, &scan, &error)
-             : reverse ? (cas ? flotilla_cas_scan_reverse
-                              : flotilla_scan_reverse)(cli->db, cli->ns, range, &scan, &error)
-                       : (cas ? flotilla_cas_scan : flotilla_scan)(cli->db, cli->ns, range, &scan,
-                                                                   &error);
-    if (rc != FLOTILLA_OK)
-        return cli_error(cli, &error);
-    struct show_rows rows;
-    struct flotilla_row row;
-    bool over_limit = false;
-    show_rows_begin(&rows, cli, coding, SCAN_CUT);
-    while (flotilla_scan_next(scan, &row, &error)) {
-        over_limit = limit != 0 && rows.count == limit;
-        if (over_limit)
-            break;
-        struct value *v = show_rows_add(&rows);
-        value_put_bytes(value_set(v, "key"), from_client(row.key));
-        if (cas)
-            value_put_u64(value_set(v, "version"), row.version);
-        if (!keys_only)
-            value_put_bytes(value_set(v, "value"), from_client(row.value));
-    }
-    return end_rows(&rows, scan, over_limit, &error);
+    r->range.limit = limit == 0 ? 0 : limit + 1;
+    r->range.keys_only = cli_given(cli, "keys-only") != NULL;
+    bool raw = cli_given(cli, "raw") != NULL, cas = cli_given(cli, "cas") != NULL;
+    enum kv_kinds kinds = raw == cas ? KV_BOTH : raw ? KV_RAW : KV_VERSIONED;
+    code = kv_scan_open(&scan, cli, &r->range, kinds, snapshot, cli_given(cli, "reverse") != NULL,
+                        &error) == FLOTILLA_OK
+               ? print_rows(cli, &scan, r, limit)
+               : cli_error(cli, &error);
+    kv_scan_close(&scan);
+    return code;
 }
 
 static int run_scan(struct cli *cli, int argc, char **argv)
@@ -592,8 +606,7 @@ static int run_scan(struct cli *cli, int argc, char **argv)
         return code;
     code = kv_range_read(cli, &r);
     if (code == CLI_OK)
-        code = print_range(cli, r.coding, cli_given(cli, "cas") != NULL,
-                           cli_given(cli, "keys-only") != NULL, limit, &r.range);
+        code = print_range(cli, &r, limit);
     kv_range_free(&r);
     return code;
 }
@@ -639,7 +652,8 @@ static int run_history(struct cli *cli, int argc, char **argv)
     while (flotilla_history_next(scan, &change, &error) &&
            !(over_limit = limit != 0 && rows.count == limit))
         add_change(show_rows_add(&rows), &change);
-    return end_rows(&rows, scan, over_limit, &error);
+    flotilla_scan_close(scan);
+    return end_rows(&rows, over_limit, &error);
 }
 
 /* ---- Table of commands ---- */
@@ -648,6 +662,7 @@ static const struct cli_option put_options[] = {
     { "stamp", 0, NULL, "print the stamp of the write, for kv get --at and --at-least" },
     EXPIRY_OPTIONS,
     KEEP_TTL_OPTION,
+    BYPASS_INDEXES_OPTION,
     CODING_OPTIONS,
     { 0 },
 };
@@ -668,6 +683,7 @@ static const struct cli_option delete_options[] = {
     { "prefix", 0, "PREFIX", "instead of KEY: all keys that begin with this" },
     { "from", 0, "KEY", "instead of KEY: all keys from this one on" },
     { "to", 0, "KEY", "instead of KEY: all keys before this one" },
+    BYPASS_INDEXES_OPTION,
     CODING_OPTIONS,
     { 0 },
 };
@@ -675,14 +691,13 @@ static const struct cli_option cas_options[] = {
     { "expect", 0, "N", "the version that the key must have; 0: the key must be absent" },
     EXPIRY_OPTIONS,
     KEEP_TTL_OPTION,
+    BYPASS_INDEXES_OPTION,
     CODING_OPTIONS,
     { 0 },
 };
 static const struct cli_option ttl_options[] = { CODING_OPTIONS, { 0 } };
 static const struct cli_option expire_options[] = {
-    EXPIRY_OPTIONS,
-    { "never", 0, NULL, "the key stays" },
-    CODING_OPTIONS,
+    EXPIRY_OPTIONS, { "never", 0, NULL, "the key stays" }, BYPASS_INDEXES_OPTION, CODING_OPTIONS,
     { 0 },
 };
 static const struct cli_option scan_options[] = {
@@ -692,7 +707,8 @@ static const struct cli_option scan_options[] = {
     { "reverse", 0, NULL, "show the same range in descending order" },
     { "limit", 0, "N",
       "show at most N rows; 0: all (default: 100 in a table on a terminal, else all)" },
-    { "cas", 0, NULL, "scan the versioned keys, and show their versions" },
+    { "cas", 0, NULL, "only the versioned keys" },
+    { "raw", 0, NULL, "only the raw keys" },
     { "keys-only", 0, NULL, "leave out the values" },
     { "stale", 0, "MS",
       "allow any replica to answer, with a state that is at most MS milliseconds old" },
@@ -809,7 +825,7 @@ const struct cli_command cli_kv_commands[] = {
       .summary = "list keys in their order",
       .detail =
           "Tables cut values after 80 bytes; the other formats are exact. Each page shows one moment; only in a snapshot\n"
-          "the whole scan does.\n" AT_DETAIL,
+          "the whole scan does. Versioned keys show their versions; in raw output only with --cas.\n" AT_DETAIL,
       .examples = "flotilla kv scan --from a --to b --limit 100 -o json\n"
                   "flotilla kv scan --prefix user/ --keys-only\n"
                   "flotilla kv scan --prefix event/ --reverse --limit 10\n"

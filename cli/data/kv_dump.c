@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "admin.h"
 #include "at.h"
 #include "base/hlc.h"
 #include "base/keys.h"
@@ -107,13 +108,16 @@ static void dump_rows(struct dump *d, struct flotilla_scan *scan, bool with_vers
                 break;
             expires_ms = d->lease.expires_ms;
         }
+        /* the last line stays in the buffer until it is known whether another one follows */
+        if (d->rows == 1)
+            must(jsonl_add_edge(JSONL_BEGIN, &d->out));
+        if (d->out.len >= FLUSH_BYTES)
+            flush_out(d);
         must(jsonl_write(bytes_from(row.key.data, row.key.len),
                          bytes_from(row.value.data, row.value.len), with_versions, row.version,
                          &d->out));
         must(jsonl_add_expiry(expires_ms, &d->out));
         d->rows++;
-        if (d->out.len >= FLUSH_BYTES)
-            flush_out(d);
     }
     flotilla_scan_close(scan);
 }
@@ -127,21 +131,73 @@ static bool forgive(struct dump *d, int code)
     return is_it;
 }
 
-/* The refusals of the node tell the namespace's mode. So a dump does not depend on region 1, which has the list. */
+/* Returns true if a page of the verb app.timers or app.jobs has one that runs a procedure of the app. */
+static bool has_pending(const struct value *page, bool of_jobs)
+{
+    const struct value *list = value_get(page, of_jobs ? "jobs" : "timers");
+    for (size_t i = 0; list != NULL && list->kind == VALUE_LIST && i < list->count; i++) {
+        const struct value *item = &list->items[i];
+        if (!bytes_starts_with(value_get_bytes(item, of_jobs ? "each" : "procedure", BYTES("")),
+                               BYTES(".")) &&
+            !bytes_equal(value_get_bytes(item, "state", BYTES("")), BYTES("done")))
+            return true;
+    }
+    return false;
+}
+
+/* Fails if the range has timers, or the namespace has jobs. Both would not run in a copy. */
+static void refuse_timers(struct dump *d, bool of_jobs)
+{
+    struct value arguments = { 0 }, *page = NULL;
+    struct flotilla_error error = { 0 };
+    value_put_map(&arguments);
+    value_set_text(&arguments, "namespace", d->cli->namespace_name);
+    if (d->range->start.len > 0)
+        value_put_bytes(value_set(&arguments, "from"),
+                        bytes_from(d->range->start.data, d->range->start.len));
+    if (d->range->end.len > 0)
+        value_put_bytes(value_set(&arguments, "to"),
+                        bytes_from(d->range->end.data, d->range->end.len));
+    for (bool has_more = true; has_more && goes_on(d); value_free(page)) {
+        page = admin_ask(d->cli, of_jobs ? "app.jobs" : "app.timers", &arguments, &error);
+        const struct value *next = page != NULL ? value_get(page, "next") : NULL;
+        if ((has_more = next != NULL && next->kind == VALUE_BYTES))
+            value_put_copy(value_set(&arguments, "from"), next);
+        if (page != NULL && has_pending(page, of_jobs))
+            d->code = cli_fail(
+                d->cli, CLI_FAILED,
+                "the app has %s, which a dump cannot hold: see flotilla app timers -n %s\n"
+                "copy them with flotilla backup create, or dump only the keys with --no-timers",
+                of_jobs ? "unfinished jobs" : "timers", d->cli->namespace_name);
+    }
+    if (error.code != FLOTILLA_OK && !of_jobs)
+        cli_warn(d->cli,
+                 "if an app has timers here, the dump lacks them; they cannot be listed: %s",
+                 error.message);
+    value_put_nil(&arguments);
+}
+
 static void dump_key_spaces(struct dump *d)
 {
     struct cli *cli = d->cli;
     struct flotilla_scan *raws = NULL, *versioned = NULL;
-    bool raw = cli_given(cli, "raw") != NULL, cas = cli_given(cli, "cas") != NULL;
-    if (d->snapshot == 0 && cli_given(cli, "no-snapshot") == NULL) {
-        (void)flotilla_snapshot(cli->db, cli->ns, 0, 0, &d->snapshot, &d->error);
-        forgive(d, FLOTILLA_NO_HISTORY);
+    bool raw = cli_given(cli, "raw") != NULL, cas = cli_given(cli, "cas") != NULL, has_two;
+    if (kv_has_two_key_spaces(cli, *d->range, &has_two, &d->error) != FLOTILLA_OK)
+        return;
+    if (!has_two) {
+        if (cli_given(cli, "no-timers") == NULL) {
+            refuse_timers(d, /* of_jobs */ false);
+            if (d->range->start.len + d->range->end.len == 0)
+                refuse_timers(d, /* of_jobs */ true);
+        }
+        if (goes_on(d) && d->snapshot == 0 && cli_given(cli, "no-snapshot") == NULL) {
+            (void)flotilla_snapshot(cli->db, cli->ns, 0, 0, &d->snapshot, &d->error);
+            forgive(d, FLOTILLA_NO_HISTORY);
+        }
+        if (goes_on(d))
+            dump_rows(d, scan_items(d, d->range), cas);
+        return;
     }
-    if (!goes_on(d))
-        return;
-    dump_rows(d, scan_items(d, d->range), cas);
-    if (!forgive(d, FLOTILLA_MODE_MISMATCH)) /* a namespace with transactions has one key space */
-        return;
     if (raw || !cas) {
         (void)flotilla_scan(cli->db, cli->ns, d->range, &raws, &d->error);
         dump_rows(d, raws, /* with_versions */ false);
@@ -154,6 +210,17 @@ static void dump_key_spaces(struct dump *d)
     }
 }
 
+/* Marks the last line, so that a load can tell whether the dump is whole. */
+static void end_lines(struct dump *d)
+{
+    if (d->rows == 0 && goes_on(d))
+        fputc('\n', d->cli->out);
+    else if (d->rows > 1 && goes_on(d))
+        must(jsonl_add_edge(JSONL_END, &d->out));
+    else if (d->rows == 1 && !goes_on(d))
+        must(jsonl_add_edge(JSONL_BEGIN, &d->out));
+}
+
 static int dump_range(struct cli *cli, const struct flotilla_range *range)
 {
     struct dump d = { .cli = cli, .range = range };
@@ -162,8 +229,7 @@ static int dump_range(struct cli *cli, const struct flotilla_range *range)
     d.interrupted = cli->catch_interrupts(/* and_sigterm */ false);
     progress_begin(&d.progress, cli->err, /* total */ 0);
     dump_key_spaces(&d);
-    if (!goes_on(&d) && d.rows > 0)
-        must_append(&d.out, BYTES(JSONL_INCOMPLETE));
+    end_lines(&d);
     if (!ferror(cli->out))
         flush_out(&d);
     uint64_t ms = progress_end(&d.progress);
@@ -213,6 +279,8 @@ static const struct cli_option dump_options[] = {
     { "no-expiry", 0, NULL, "leave it out: a load makes all keys permanent" },
     { "no-snapshot", 0, NULL,
       "read each page at its own moment, for a dump that outlasts the history" },
+    { "no-timers", 0, NULL,
+      "dump the keys although an app has timers or jobs, which a dump cannot hold" },
     AT_OPTION,
     PARTS_OPTION,
     { 0 },
@@ -228,6 +296,7 @@ const struct cli_command cli_kv_dump_commands[] = {
           "  {\"key\":\"azE=\",\"value\":\"djE=\",\"version\":3}    versioned\n"
           "A dump that was loaded into an empty namespace dumps again as the same rows, with new versions.\n"
           "A key that expires has \"expires_ms\", the time since 1970. A key with a lease gets the expiry of its lease.\n"
+          "The first and last of several rows have the field \"dump\", by which a load notices that it was cut short.\n"
           "In a namespace with --history all rows are of one moment; in others each page is.\n",
       .examples = "flotilla kv dump > all.jsonl\n"
                   "flotilla kv dump --prefix user/ > users.jsonl\n"

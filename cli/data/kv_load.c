@@ -95,9 +95,9 @@ struct loader {
     enum { EXPIRY_UNKNOWN, EXPIRY_KEPT, EXPIRY_DROPPED } expiry;
     uint64_t clock_ms; /* of expiry_clock(), with EXPIRY_KEPT */
     struct indexed indexed;
-    bool bypasses_indexes; /* the option */
     bool
         has_made_tables; /* it has loaded their states, so a load that resumes it would find them */
+    uint64_t open_line;  /* the first line of a dump whose last one has not come yet; 0: none */
     bool eventual;       /* the namespace is eventual: no exactly-once writes */
     bool closing;        /* the handle is being closed: nothing is sent again */
     bool is_bad_file;    /* the error is about the whole file: resuming does not help */
@@ -388,31 +388,10 @@ static err_t check_sizes(const struct load_row *row, struct err *e)
     return ERR_OK;
 }
 
-static err_t check_indexes(struct loader *l, struct bytes key, struct err *e)
-{
-    struct flotilla_error error = { 0 };
-    struct bytes table;
-    if (l->bypasses_indexes)
-        return ERR_OK;
-    if (indexed_find(&l->indexed, l->cli, key, &table, &error) != FLOTILLA_OK)
-        return err_set(e, ERR_FAILED_PRECONDITION,
-                       "its key may belong to a table with indexes; if not, give --bypass-indexes. "
-                       "The tables cannot be read: %s",
-                       error.message);
-    if (table.len > 0)
-        return err_set(e, ERR_FAILED_PRECONDITION,
-                       "it belongs to the table \"%.*s\", whose indexes a load does not update. "
-                       "Write the row with a procedure; or stop the app's writers, load with "
-                       "--bypass-indexes, and run flotilla app indexes --rebuild",
-                       (int)table.len, (const char *)table.data);
-    l->has_made_tables |= indexed_is_state(key);
-    return ERR_OK;
-}
-
 static err_t check_row(struct loader *l, const struct load_row *row, struct err *e)
 {
     err_t rc = check_sizes(row, e);
-    return rc == ERR_OK ? check_indexes(l, row->key, e) : rc;
+    return rc == ERR_OK ? indexed_check(&l->indexed, l->cli, row->key, e) : rc;
 }
 
 static void fail_at(struct loader *l, uint64_t line, const struct err *e)
@@ -468,14 +447,19 @@ static void load_row(struct loader *l, struct bytes text, struct err *e)
     struct jsonl_row row = { 0 };
     err_t rc = jsonl_read(text, l->text, &row, e);
     l->first_line_is_no_row = rc != ERR_OK && l->line == 1;
-    const struct load_row parsed = { buf_bytes(&row.key), buf_bytes(&row.value), row.versioned };
+    struct buf state = { 0 };
+    bool is_state = indexed_mark_loaded(buf_bytes(&row.key), buf_bytes(&row.value), &state);
+    const struct load_row parsed = { buf_bytes(&row.key), buf_bytes(is_state ? &state : &row.value),
+                                     row.versioned };
     if (rc == ERR_OK)
         rc = check_row(l, &parsed, e);
+    l->has_made_tables |= rc == ERR_OK && is_state;
     if (rc == ERR_OK && row.expires_ms != 0)
         rc = add_expiring(l, &parsed, row.expires_ms, e);
     else if (rc == ERR_OK)
         add_row(l, &parsed, /* ttl_ms */ 0);
     jsonl_row_free(&row);
+    buf_free(&state);
     if (rc != ERR_OK) {
         if (memchr(text.data, '\r', text.len) != NULL)
             (void)!err_set(e, rc, "the lines end with CR alone; save the file with LF");
@@ -483,10 +467,30 @@ static void load_row(struct loader *l, struct bytes text, struct err *e)
     }
 }
 
+/* Fails if the lines so far end within a dump. */
+static void check_whole(struct loader *l)
+{
+    if (l->open_line == 0 || l->code != CLI_OK || *l->interrupted ||
+        cli_given(l->cli, "partial") != NULL)
+        return;
+    l->is_bad_file = true;
+    l->code = cli_fail(
+        l->cli, CLI_FAILED,
+        "the dump that begins in line %" PRIu64 " is cut short after line %" PRIu64
+        ", so rows are missing: make it again. If you have cut it on purpose, give --partial",
+        l->open_line, l->line);
+}
+
 /* Loads a line, or ends the load if that is impossible. If the line could not be read, `e` has the error. */
 static void load_line(struct loader *l, struct bytes text, struct err *e)
 {
-    if (++l->line <= l->skip)
+    enum jsonl_edge edge = jsonl_edge_of(text);
+    if (edge == JSONL_BEGIN)
+        check_whole(l);
+    l->line++;
+    if (edge != JSONL_INSIDE)
+        l->open_line = edge == JSONL_BEGIN ? l->line : 0;
+    if (l->line <= l->skip || l->code != CLI_OK)
         return;
     if (e->code != ERR_OK)
         l->bad_line = l->line;
@@ -563,6 +567,7 @@ static void read_dump(struct loader *l)
         enum input_state state = input_line(&l->input, &text, &e);
         if (state == INPUT_END) {
             decide_coding(l);
+            check_whole(l);
             return;
         }
         if (state == INPUT_WAIT) {
@@ -654,17 +659,21 @@ static void read_import(struct loader *l, struct import_options options)
 static void read_input(struct loader *l, struct import_options options)
 {
     bool has_names = options.key != NULL || options.value != NULL || options.record;
-    while (options.format == IMPORT_UNKNOWN) {
+    do {
         if (!read_bytes(l))
             return;
-        options.format = (has_names ? import_detect_named
-                                    : import_detect)(buf_bytes(&l->input.data), l->input.ended);
-    }
+        if (options.format == IMPORT_UNKNOWN)
+            options.format = (has_names ? import_detect_named
+                                        : import_detect)(buf_bytes(&l->input.data), l->input.ended);
+    } while (options.format == IMPORT_UNKNOWN);
     bool has_options =
         has_names || options.encoding != NULL || options.separator != 0 || options.no_header;
     l->is_bad_file = true;
-    if (has_options && l->input.ended && l->input.data.len == 0) {
-        l->code = cli_fail(l->cli, CLI_FAILED, "the file is empty");
+    if (l->input.ended && l->input.data.len == 0) {
+        if (cli_given(l->cli, "partial") == NULL)
+            l->code = cli_fail(
+                l->cli, CLI_FAILED,
+                "the file is empty, so the command that wrote it may have failed; --partial accepts it");
     } else if (has_options && options.format == IMPORT_DUMP) {
         l->code = cli_fail(
             l->cli, CLI_USAGE,
@@ -679,7 +688,8 @@ static void read_input(struct loader *l, struct import_options options)
 
 static void print_resume_command(struct loader *l, uint64_t skip, const char *name)
 {
-    resume_print(l->cli, skip, l->has_made_tables, name);
+    resume_print(l->cli, skip, l->has_made_tables && cli_given(l->cli, "bypass-indexes") == NULL,
+                 name);
 }
 
 /* Prints how many rows were loaded. After an error or Ctrl-C, also prints the commands that continue the load. */
@@ -755,7 +765,6 @@ static int load_file(struct cli *cli, const char *name, int fd,
                           .coding_unknown = !options->text && !options->base64,
                           .skip = options->skip,
                           .expiry = options->no_expiry ? EXPIRY_DROPPED : EXPIRY_UNKNOWN,
-                          .bypasses_indexes = cli_given(cli, "bypass-indexes") != NULL,
                           .done_line = options->skip };
     flotilla_set_exactly_once(cli->db, true);
     flotilla_set_timeout(cli->db, cli->wait_ms); /* for expiring rows */
@@ -833,6 +842,8 @@ const struct cli_command cli_kv_load_commands[] = {
           "A dump has a JSON object per line: \"key\" and \"value\" in base64, or \"key_text\" and \"value_text\" for rows written by hand.\n"
           "Lines with a version create versioned keys, which get new versions; a key that exists is left as it is, and\n"
           "counted. Of several lines with the same raw key the last one wins. A key with \"expires_ms\" expires at that time.\n"
+          "A dump that was cut short is loaded as far as it goes, and then fails. "
+          "An empty file fails too.\n"
           "In other files, a repeated header, a last row of totals, and a key with two values stop the load.\n"
           "\n"
           "While no node answers, or the leader changes, the load retries for a minute (or --timeout). Ctrl-C ends it after the\n"

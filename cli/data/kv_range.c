@@ -1,5 +1,8 @@
 #include "kv_range.h"
 
+#include "client/call.h"
+#include "flotilla/snapshot.h"
+
 void kv_range_free(struct kv_range *r)
 {
     buf_free(&r->from);
@@ -30,4 +33,78 @@ int kv_range_read(struct cli *cli, struct kv_range *r)
         return cli_usage(cli, "--prefix has %zu bytes, and a key at most %d", r->prefix.len,
                          FLOTILLA_KEY_MAX);
     return cli_namespace(cli);
+}
+
+int kv_has_two_key_spaces(struct cli *cli, struct flotilla_range range, bool *ret,
+                          struct flotilla_error *error)
+{
+    struct flotilla_scan *scan = NULL;
+    struct flotilla_row row;
+    range.limit = 1;
+    range.keys_only = true;
+    error->code = FLOTILLA_MODE_MISMATCH; /* the default namespace has no transactions */
+    if (cli->ns != FLOTILLA_NAMESPACE &&
+        flotilla_scan_items(cli->db, cli->ns, &range, &scan, error) == FLOTILLA_OK)
+        (void)flotilla_scan_next(scan, &row, error);
+    flotilla_scan_close(scan);
+    *ret = error->code == FLOTILLA_MODE_MISMATCH;
+    if (*ret)
+        error->code = FLOTILLA_OK;
+    return error->code;
+}
+
+static void advance(struct kv_scan_side *side, struct flotilla_error *error)
+{
+    side->has_row = error->code == FLOTILLA_OK && flotilla_scan_next(side->scan, &side->row, error);
+}
+
+int kv_scan_open(struct kv_scan *s, struct cli *cli, const struct flotilla_range *range,
+                 enum kv_kinds kinds, uint64_t snapshot, bool reverse, struct flotilla_error *error)
+{
+    *s = (struct kv_scan){ .reverse = reverse };
+    error->code = FLOTILLA_OK;
+    bool has_two = false;
+    if (snapshot != 0) {
+        struct kv_scan_side *side = kinds == KV_VERSIONED ? &s->versioned : &s->raw;
+        (void)flotilla_snapshot_scan(cli->db, cli->ns, snapshot, range, reverse, &side->scan,
+                                     error);
+        advance(side, error);
+        return error->code;
+    }
+    if (kinds & KV_RAW) {
+        (void)(reverse ? flotilla_scan_reverse : flotilla_scan)(cli->db, cli->ns, range,
+                                                                &s->raw.scan, error);
+        advance(&s->raw, error);
+    }
+    if (kinds == KV_BOTH && error->code == FLOTILLA_OK)
+        (void)kv_has_two_key_spaces(cli, *range, &has_two, error);
+    if (kinds == KV_VERSIONED || has_two) {
+        (void)(reverse ? flotilla_cas_scan_reverse : flotilla_cas_scan)(cli->db, cli->ns, range,
+                                                                        &s->versioned.scan, error);
+        advance(&s->versioned, error);
+    }
+    if (has_two &&
+        error->code == FLOTILLA_MODE_MISMATCH) /* an eventual namespace has no versioned keys */
+        error->code = FLOTILLA_OK;
+    return error->code;
+}
+
+const struct flotilla_row *kv_scan_next(struct kv_scan *s, struct flotilla_error *error)
+{
+    if (s->returned != NULL)
+        advance(s->returned, error);
+    bool is_raw = s->raw.has_row;
+    if (is_raw && s->versioned.has_row) {
+        struct flotilla_bytes a = s->raw.row.key, b = s->versioned.row.key;
+        int order = bytes_compare(bytes_from(a.data, a.len), bytes_from(b.data, b.len));
+        is_raw = s->reverse ? order >= 0 : order <= 0;
+    }
+    s->returned = is_raw ? &s->raw : &s->versioned;
+    return error->code == FLOTILLA_OK && s->returned->has_row ? &s->returned->row : NULL;
+}
+
+void kv_scan_close(struct kv_scan *s)
+{
+    flotilla_scan_close(s->raw.scan);
+    flotilla_scan_close(s->versioned.scan);
 }

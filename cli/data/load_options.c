@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "indexed.h"
+
 const struct cli_option load_options[] = {
     { "skip", 0, "N", "skip the first N lines, rows or items, to resume an interrupted load" },
     { "cas", 0, NULL, "write all rows as versioned keys, also those without a version" },
@@ -19,8 +21,9 @@ const struct cli_option load_options[] = {
     { "last-wins", 0, NULL, "if rows give one key different values, store the last one" },
     { "all-rows", 0, NULL, "also store rows that look like a repeated header, or like totals" },
     { "no-expiry", 0, NULL, "make keys permanent that have an expiry or a lease in the file" },
-    { "bypass-indexes", 0, NULL,
-      "also write keys of tables with indexes; run app indexes --rebuild afterwards" },
+    { "no-flags", 0, NULL, "store keys of Consul without their flags" },
+    BYPASS_INDEXES_OPTION,
+    { "partial", 0, NULL, "accept a dump that lacks its last rows, or an empty file" },
     { 0 },
 };
 
@@ -37,6 +40,7 @@ int load_options_read(struct cli *cli, struct import_options *o)
                                   .no_header = cli_given(cli, "no-header") != NULL,
                                   .record = cli_given(cli, "record") != NULL,
                                   .no_expiry = cli_given(cli, "no-expiry") != NULL,
+                                  .no_flags = cli_given(cli, "no-flags") != NULL,
                                   .all_rows = cli_given(cli, "all-rows") != NULL,
                                   .last_wins = cli_given(cli, "last-wins") != NULL,
                                   .text = cli_given(cli, "text") != NULL,

@@ -21,6 +21,7 @@ end
 
 local TTL = { name = 'ttl', argument = 'DURATION', doc = 'the key is deleted after this time, such as 500ms, 10s or 2h (mode txn)' }
 local LEASE = { name = 'lease', argument = 'NAME', doc = 'the key is deleted when this lease or lock ends (mode txn)' }
+local BYPASS_INDEXES = { name = 'bypass-indexes', doc = 'also write keys of tables with indexes; run app indexes --rebuild afterwards' }
 local KEEP_TTL = { name = 'keep-ttl', doc = 'a key that exists keeps its expiry; --ttl and --lease count only for a new one' }
 local PARTS = { name = 'parts', doc = [[keys in the arguments are lists of parts: "('users', 42)"]] }
 local LEASE_TTL = { name = 'ttl', argument = 'DURATION', doc = 'the lease ends this long from now, such as 30s' }
@@ -45,6 +46,7 @@ The value is decimal text, and an absent key counts as 0. The namespace must hav
     TTL,
     LEASE,
     KEEP_TTL,
+    BYPASS_INDEXES,
     PARTS,
     { name = 'hex', doc = 'the key is hexadecimal' },
     { name = 'base64', doc = 'the key is base64' },
@@ -62,13 +64,14 @@ add('data.txn', 'run', {
   detail = [[
 Does all steps at one moment, or none. The namespace must have the mode txn.
 Conditions, on the keys as they are before: if-absent KEY, if-exists KEY, if-value KEY VALUE, if-version KEY N.
-Writes: put KEY VALUE, delete KEY, add KEY N, subtract KEY N. The options for expiry apply to every put.
+Writes: put KEY VALUE, delete KEY, add KEY N, subtract KEY N. The options for expiry apply to all but delete.
 Reads, which see the writes of earlier steps and print the keys that exist: get KEY, scan PREFIX.
 ]],
   options = {
     TTL,
     LEASE,
     KEEP_TTL,
+    BYPASS_INDEXES,
     PARTS,
     { name = 'hex', doc = 'keys and values are hexadecimal, in the arguments and in tables' },
     { name = 'base64', doc = 'keys and values are base64, in the arguments and in tables' },

@@ -184,7 +184,7 @@ run 0 anna kv put both value -n shop
 for key in alone both; do run 0 anna call set $key 1h -n shop; done
 run 1 anna kv get alone -n shop
 [ "$(anna kv scan -n shop --keys-only | grep -v '^(')" = $'key\nboth' ] || die 'a scan sees a timer'
-[ "$(anna kv dump -n shop 2>&1 | grep -c alone)" = 0 ] || die 'a dump sees a timer'
+[ "$(anna kv dump -n shop --no-timers 2>&1 | grep -c alone)" = 0 ] || die 'a dump sees a timer'
 run 0 anna call set soon 2s -n shop
 run 0 anna backup create "$tmp/timers"
 run 0 anna restore "$tmp/timers" --namespace shop --as timers

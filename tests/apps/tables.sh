@@ -108,10 +108,10 @@ run 1 dev app indexes nothing -n shop
 errs 'no table or index nothing'
 
 case_of 'the command finds a plain write, and repairs a lost state'
-run 0 anna kv delete -n shop --parts "('users.by_email', 'e5')"
+run 0 anna kv delete -n shop --parts "('users.by_email', 'e5')" --bypass-indexes
 run 1 dev app indexes users -n shop
 errs "the row ('users', 5) has no entry"
-run 0 anna kv delete -n shop --parts "('.tables', 'users')"
+run 0 anna kv delete -n shop --parts "('.tables', 'users')" --bypass-indexes
 run 0 dev app indexes -n shop --rebuild
 until_says 5 anna call -n shop find e5
 until_does dev app indexes -n shop
@@ -145,7 +145,7 @@ run 0 anna restore "$tmp/half" --namespace copy --as half
 run 3 anna call -n half find e7
 errs 'is not ready'
 run 0 anna call -n half fill 1 1 changed
-run 0 anna kv delete -n half --parts "('users', 350.5)"
+run 0 anna kv delete -n half --parts "('users', 350.5)" --bypass-indexes
 until_does anna app indexes -n half
 says 701
 run 0 anna call -n half find changed

@@ -14,7 +14,7 @@ namespaces=(default plain spread carts scores shop cache)
 # Prints the keys of all namespaces; the arguments are options of the program.
 dump() {
     local name
-    for name in "${namespaces[@]}"; do "$f" "$@" kv dump -n "$name" || echo "no $name"; done
+    for name in "${namespaces[@]}"; do "$f" "$@" kv dump -n "$name" --no-timers || echo "no $name"; done
     "$f" "$@" assert query -n "facts" --predicate temperature -o json | jq -r '.. | .subject? // empty' | sort
 }
 has_no_pending_writes() { [ "$("$f" console --eval "metrics('flotilla_eventual_pending_writes')[1].value == 0")" = true ]; }

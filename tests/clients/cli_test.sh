@@ -237,9 +237,19 @@ run 0 "$f" -n words kv load --skip 2 "$tmp/words.dump"
 run 0 "$f" -n words kv get --base64 name
 is Anna
 
-case_of 'a dump that has failed does not load as a whole one'
-run 3 "$f" -n words kv load <(cat "$tmp/words.dump" - <<<'{"incomplete":true}')
-errs 'line 4 cannot be loaded: the dump ends here because it failed'
+case_of 'a dump that was cut short does not load as a whole one'
+run 0 "$f" namespace create short
+head -2 "$tmp/dump1" >"$tmp/short"
+run 3 "$f" -n short kv load "$tmp/short"
+errs 'the dump that begins in line 1 is cut short after line 2'
+run 3 "$f" -n short kv load --skip 1 "$tmp/short"
+run 3 "$f" -n short kv load <(cat "$tmp/short" "$tmp/dump1")
+errs 'cut short after line 2'
+run 0 "$f" -n short kv load --partial "$tmp/short"
+run 0 "$f" -n short kv load <(cat "$tmp/dump1" "$tmp/dump1")
+run 3 "$f" -n short kv load <("$f" -n misspelt kv dump 2>/dev/null)
+errs 'the file is empty'
+run 0 "$f" -n short kv load <("$f" kv dump --prefix nothing)
 
 case_of 'load of files with a byte order mark, CRLF, UTF-16 or long lines'
 printf '\xef\xbb\xbf{"key_text":"bom","value_text":"1"}\r\n\r\n{"key_text":"crlf","value_text":"2"}\r\n' >"$tmp/bom.jsonl"
@@ -419,8 +429,8 @@ run 0 "$f" kv put k5 v
 until_does "$f" region find k5
 run 0 "$f" namespace create others
 others=$("$f" namespace list -o raw | awk '$2 == "others" { print $1 }')
-run 0 "$f" region find "$others:k5"
-errs 'as shown by region list, use -n others and "k5"'
+run 2 "$f" region find "$others:k5"
+errs 'give -n others and "k5"'
 run 0 "$f" -n default region find "$others:k5"
 [ -z "$err" ] || failed "a note where the namespace is given: $err"
 run 0 "$f" region split k5
@@ -429,12 +439,13 @@ run 0 "$f" region list -o raw
 says 1:k5
 run 0 "$f" region list --limit 1 -o raw
 [ "$(wc -l <"$tmp/out")" = 1 ] || failed "one region: $out"
-# `region list` shows the key "k5" of namespace 1 as 1:k5. But this splits at the literal key "1:k5", with a warning.
-run 0 "$f" region split 1:k5
-errs 'if you mean the key "k5" of namespace default'
+# `region list` shows the key "k5" of namespace 1 as 1:k5.
+run 2 "$f" region split 1:k5
+errs 'give -n default and "k5"'
+run 0 "$f" region split -n default 1:k5
 run 0 "$f" region list -o raw
 says 1:1:k5
-run 0 "$f" region at 1:k5 # the old name of region find
+run 0 "$f" region at -n default 1:k5 # the old name of region find
 run 0 "$f" region check
 says 'ok'
 run 0 "$f" catalog show

@@ -85,6 +85,6 @@ checks=$((checks + 1))
 [ $code = 0 ] || failed "the load ends with $code: $(cat "$tmp/load.err")"
 grep -q '3000 rows in' "$tmp/load.err" || failed "not all rows: $(cat "$tmp/load.err")"
 run 0 "$f" kv dump --cas
-[ "$(grep -c '"version":1}' "$tmp/out")" = 3000 ] || failed "$(wc -l <"$tmp/out") rows are there, not 3000 of version 1"
+[ "$(grep -c '"version":1[,}]' "$tmp/out")" = 3000 ] || failed "$(wc -l <"$tmp/out") rows are there, not 3000 of version 1"
 
 finish

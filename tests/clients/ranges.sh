@@ -38,6 +38,11 @@ mode='hash'
 for key in a/1 a/2 b; do run 0 kv cas $key --expect 0 v; done
 for key in a/raw c/1; do run 0 kv put $key v; done
 run 0 kv cas c/1 --expect 0 v
+shows 'a/1 a/2 a/raw b c/1 c/1' --from a --to d
+shows 'c/1 c/1 b' --from a --to d --reverse --limit 3
+shows 'a/raw c/1' --from a --to d --raw
+run 0 jq -c . <(kv scan --prefix c/ -o json)
+is '[{"key":"c/1","value":"v"},{"key":"c/1","value":"v","version":1}]'
 run 3 kv delete --prefix a/
 errs 'the range has versioned keys, so nothing was deleted'
 run 0 kv delete --raw --prefix a/ -o raw

@@ -101,7 +101,7 @@ echo '{"key_text":"far","value_text":"","expires_ms":9000000000000000}' >"$tmp/f
 run 3 "$f" -n copy kv load "$tmp/far"
 errs 'ten years'
 
-case_of 'a load does not bypass the indexes of a table'
+case_of 'no command bypasses the indexes of a table'
 mkdir -p "$tmp/crm/procedures"
 echo "return require('flotilla.tables').define { notes = { key = { 'id' }, fields = { id = 'string' } },
   users = { key = { 'name' }, fields = { name = 'string', email = 'string' }, indexes = { by_email = { 'email', unique = true } } } }" \
@@ -112,8 +112,20 @@ until_does "$f" app push -n crm "$tmp/crm"
 until_does "$f" call -n crm add ada ada@example.org
 "$f" kv dump -n crm >"$tmp/whole"
 "$f" kv dump -n crm --parts --prefix "('users')" >"$tmp/users"
-run 0 "$f" kv delete -n crm --parts --prefix "('users')"
-run 0 "$f" kv delete -n crm --parts --prefix "('users.by_email')"
+row="('users', 'eve')"
+refused() { run 3 "$f" -n crm "$@" --parts && errs 'it belongs to the table "users"'; }
+refused kv put "$row" v
+refused kv cas "$row" --expect 0 v
+refused kv increment "$row"
+refused kv expire "('users.by_email', 'ada@example.org')" --ttl 1s
+refused kv delete "('.tables', 'users')"
+refused txn put "('other')" v delete "$row"
+for prefix in "('users')" "('users', 'ada')" "('users.by_email')" "('.tables')"; do refused kv delete --prefix "$prefix"; done
+refused kv delete --from "('u')"
+run 0 "$f" -n crm txn --parts get "$row" put "('users2', 1)" v
+run 0 "$f" -n crm kv delete --parts --prefix "('users2')"
+run 0 "$f" kv delete -n crm --parts --prefix "('users')" --bypass-indexes
+run 0 "$f" kv delete -n crm --parts --prefix "('users.by_email')" --bypass-indexes
 run 3 "$f" kv load -n crm "$tmp/users"
 errs 'it belongs to the table "users"'
 run 0 "$f" kv load -n crm <("$f" kv dump -n crm --parts --prefix "('notes')")
@@ -123,11 +135,30 @@ run 1 "$f" app indexes -n crm
 run 0 "$f" app indexes -n crm --rebuild
 until_does "$f" app indexes -n crm
 run 3 "$f" call -n crm add eve ada@example.org && errs 'must be unique'
+
+case_of 'a copy gets right indexes, although its dump lacks an entry'
 until_does "$f" namespace create crm-copy --mode txn
-run 0 "$f" kv load -n crm-copy "$tmp/whole"
+entry=$("$f" kv dump -n crm --parts --prefix "('users.by_email')" | jq -r .key)
+run 0 "$f" kv load -n crm-copy <(jq -c --arg entry "$entry" 'select(.key != $entry) | del(.dump)' "$tmp/whole")
+errs '4 rows in'
 until_does "$f" app push -n crm-copy "$tmp/crm"
 until_does "$f" app indexes -n crm-copy
 run 3 "$f" call -n crm-copy add eve ada@example.org && errs 'must be unique'
+
+case_of 'a dump does not drop timers silently'
+echo "return function(tx) tx:schedule('later', '1h', 'add', 'bob', 'bob@example.org') end" >"$tmp/crm/procedures/plan.lua"
+until_does "$f" app push -n crm "$tmp/crm"
+until_does "$f" call -n crm plan
+run 3 "$f" kv dump -n crm
+errs 'the app has timers'
+run 0 "$f" kv dump -n crm --from m
+run 0 "$f" kv dump -n crm --no-timers
+
+case_of 'the expiry of a transaction applies to its additions'
+run 0 "$f" -n crm txn add hits 1 --ttl 1h
+run 0 "$f" -n crm kv ttl hits
+[[ $out != never ]] || failed 'the key is permanent'
+run 2 "$f" -n crm txn delete hits --ttl 1h
 
 case_of 'a lock has one holder, with a growing token'
 holders=()

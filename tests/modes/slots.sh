@@ -13,7 +13,7 @@ isolate() {
 }
 # rows CUSTOMERS FACTS: prints all keys with their versions, and all assertions with their stamps.
 rows() {
-    "$f" -n "$1" kv scan --limit 0 -o raw && "$f" -n "$1" kv scan --cas -o raw &&
+    "$f" -n "$1" kv scan --raw -o raw && "$f" -n "$1" kv scan --cas -o raw &&
         "$f" -n "$2" assert query --predicate is -o json | grep '"stamp"' &&
         "$f" -n "$2" assert query alice -o json | grep '"stamp"'
 }

@@ -53,7 +53,7 @@ check_access() {
 
 # Prints the rows of the namespaces that are not strong.
 other_rows() {
-    "$flotilla" -n hashed kv dump | grep '"key' && "$flotilla" -n loose kv dump | grep '"key' &&
+    "$flotilla" -n hashed kv dump | grep -o '"key.*"value":"[^"]*' && "$flotilla" -n loose kv dump | grep -o '"key.*"value":"[^"]*' &&
         "$flotilla" -n facts assert query valve -o json | grep -o '"id": *"[^"]*"'
 }
 

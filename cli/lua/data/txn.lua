@@ -20,17 +20,22 @@ local function version_of(text) return client.number('N', text) end
 ---@param text string
 local function amount_of(text) return ffi.cast('int64_t', client.number('N', text, 0x7fffffffffffffffULL)) end
 
---- The steps that read return rows.
----@type table<string, { usage: string, parse: function?, run: fun(tx: any, key: string, operand: any, expiry: table): table[]? }>
+---@class cli.StepKind
+---@field usage string
+---@field writes? boolean
+---@field parse? function
+---@field run fun(tx: any, key: string, operand: any, expiry: table): table[]?  a step that reads returns rows
+
+---@type table<string, cli.StepKind>
 local STEPS = {
   ['if-version'] = { usage = 'KEY N', parse = version_of, run = function(tx, key, n) tx:check(key, { version = n }) end },
   ['if-absent'] = { usage = 'KEY', run = function(tx, key) tx:check(key, { exists = false }) end },
   ['if-exists'] = { usage = 'KEY', run = function(tx, key) tx:check(key, { exists = true }) end },
   ['if-value'] = { usage = 'KEY VALUE', parse = value_of, run = function(tx, key, value) tx:check(key, { value = value }) end },
-  put = { usage = 'KEY VALUE', parse = value_of, run = function(tx, key, value, expiry) tx:put(key, value, expiry) end },
-  delete = { usage = 'KEY', run = function(tx, key) tx:delete(key) end },
-  add = { usage = 'KEY N', parse = amount_of, run = function(tx, key, n) tx:add(key, n) end },
-  subtract = { usage = 'KEY N', parse = amount_of, run = function(tx, key, n) tx:add(key, -n) end },
+  put = { usage = 'KEY VALUE', writes = true, parse = value_of, run = function(tx, key, value, expiry) tx:put(key, value, expiry) end },
+  delete = { usage = 'KEY', writes = true, run = function(tx, key) tx:delete(key) end },
+  add = { usage = 'KEY N', writes = true, parse = amount_of, run = function(tx, key, n, expiry) tx:add(key, n, expiry) end },
+  subtract = { usage = 'KEY N', writes = true, parse = amount_of, run = function(tx, key, n, expiry) tx:add(key, -n, expiry) end },
   scan = { usage = 'PREFIX', run = function(tx, prefix) return tx:scan { prefix = prefix } end },
   get = {
     usage = 'KEY',
@@ -73,7 +78,12 @@ end
 ---@param words string[]
 function txn.run(given, words)
   local coding, steps, conditions = cli.coding(), parse(words)
-  local db = client.open(given.namespace)
+  local db, stores = client.open(given.namespace), false
+  for _, step in ipairs(steps) do
+    stores = stores or STEPS[step.name].writes and step.name ~= 'delete' or false
+    if STEPS[step.name].writes then cli.primitive('guard_indexes', { key = step.key }) end
+  end
+  if (given.ttl or given.lease) and not stores then cli.usage '--ttl and --lease need a step put, add or subtract' end
   local expiry = lease.expiry(db, given)
   local committed = ffi.new 'flotilla_committed_t' ---@type any
   local reads, err = db:transaction(function(tx)
@@ -96,6 +106,7 @@ function txn.increment(given, words)
   if not delta then cli.usage('--by must be a whole number of 64 bits, not "%s"', by) end
   local key = cli.decode('the key', words[1])
   local db = client.open(given.namespace)
+  cli.primitive('guard_indexes', { key = key })
   local sum = client.check(db:increment(key, delta, lease.expiry(db, given)))
   cli.print(client.decimal(sum) .. '\n')
 end

@@ -33,12 +33,27 @@ local function pack(stored)
     owner = stored.owner }
 end
 
+-- The rows and entries of a dump may be of different moments, so no index of a loaded state counts as built.
+---@param stored flotilla.TableState
+local function doubt_indexes(stored)
+  for _, known in pairs(stored.indexes) do
+    known.stage, known.is_whole, known.problems = known.stage == 'removing' and 'removing' or 'waiting', nil, nil
+  end
+  for _, old in ipairs(stored.replaced or {}) do
+    stored.indexes[old.name] = stored.indexes[old.name]
+      or { fields = old.fields, unique = old.unique, signature = old.signature, stage = 'removing' }
+  end
+  stored.revision, stored.replaced = '', nil
+end
+
 --- Returns the state to go by: the stored one, unless a plain write has deleted it, or put an older or foreign one there.
 ---@param name string
 ---@param stored flotilla.TableState
 ---@return flotilla.TableState
 function copy.recover(name, stored)
   local copied = copy.get(name)
+  if stored.is_loaded and not copied then doubt_indexes(stored) end
+  stored.is_loaded = nil
   if not copied or stored.owner == copied.owner and stored.version >= copied.version then return stored end
   local recovered = msgpack.decode(pack(copied))
   recovered.fields, recovered.is_recovered = stored.fields, true

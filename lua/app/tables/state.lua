@@ -23,6 +23,7 @@ local state = { PREFIX = keys.encode '.tables' }
 ---@field version? integer              of the last copy that it has changed
 ---@field owner? string                 the cluster and the namespace of that copy
 ---@field is_recovered? boolean         from the copy, so its jobs and entries are in doubt
+---@field is_loaded? boolean           `kv load` has written it
 
 ---@class flotilla.IndexState
 ---@field fields string[]
