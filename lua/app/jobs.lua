@@ -63,7 +63,7 @@ local function check_options(options)
   check_args(options.args or {})
 end
 
--- A job that is replaced never reaches its last keys.
+-- A job that is replaced never reaches its last keys. One that starts over after a stop does its first keys twice.
 ---@param tx flotilla.Tx
 ---@param name string
 ---@param options flotilla.JobOptions
@@ -73,6 +73,11 @@ local function start(tx, name, options)
     if options.replace == false then return false end
     error(('the job %s has not finished: wait for it, or write replace = false to skip this start, or replace = true to abandon '
       .. 'that job'):format(keys.text(name:sub(1, 200))), 0)
+  end
+  local last = options.replace == nil and record.load(tx, name)
+  if last and last.state == 'stopped' and last.count > 0 and (options.from or '') < (last.key or '') then
+    error(('the job %s has stopped half-way: write from = jobs.get(tx, name).key to resume it, or replace = true to do its first '
+      .. 'keys again'):format(keys.text(name:sub(1, 200))), 0)
   end
   record.start(tx, name, options)
   return true

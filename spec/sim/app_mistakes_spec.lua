@@ -152,7 +152,7 @@ describe('an app without a value for exact_numbers', function()
     "tx:put('account/' .. x, 'ada')", "tx:put('sum', tostring(x))", "tx:add('visits/' .. -x .. 7, 1)", "tx:delete(('a/%s'):format(x))",
     "tx:put('k', json.encode { id = table.concat { 1, x }, text = ('long'):rep(100) })", "pcall(tx.put, tx, 'a' .. x, '')",
     "tx:schedule('k', 1, 'p', 'a' .. x)", "tx:cancel('a' .. x)", "tx:touch('a' .. x, 5)", "tx:expire('a' .. x)",
-    "tx:put('at/' .. 1767225600.123456, '')", "tx:put('at/' .. 1767225600.00002, '')", "tx:put('k', '1.5 12' .. 1767225600.123456 .. 7)",
+    "tx:put('at/' .. 1767225600.123456, '')", "tx:put('at/' .. 1767225600.00002, '')", "tx:put('k', '1.5 12' .. 1767225600.123456 .. 's')",
     "tx:put('k', tostring(2 / 3))", "tx:put('k', tostring(1e-7 / 3))",
   } do
     it('fails in ' .. body, function()
@@ -175,6 +175,12 @@ describe('an app without a value for exact_numbers', function()
       app:call('p', x)
       assert.equal('b' .. x .. ' 123456.88', app:get('a/' .. x))
     end
+  end)
+
+  it('stores the exact text of a number that it has also rounded', function()
+    local app = old_app "log(x) tx:put('a', x) tx:put('b', json.encode { x })"
+    app:call('p', 1 / 3)
+    assert.equal(1 / 3, tonumber(app:get 'a'))
   end)
 
   it('pays nothing for the other digits of a value', function()
@@ -303,7 +309,7 @@ describe('a likely mistake', function()
     assert.is_true(app_of "tx:put('k', 'v', { expires_ms = tx.now - 1 })":call 'p')
   end)
 
-  it('fails a refusal without a reason also in FCALL and in a job', function()
+  it('fails a refusal without a reason also in FCALL, a job and a periodic timer', function()
     local redis = sim.app(files_of "redis.call('SET', 'k', 'v') return nil, x", { mode = 'redis' })
     fails(function() redis:call('.redis', nil, { 'FCALL', 'p', '0' }) end, 'the reason in')
     assert.same({}, redis:keys())
@@ -314,6 +320,10 @@ describe('a likely mistake', function()
     app:call 'p'
     fails(function() app:run(5) end, 'the reason in')
     assert.equal('old', app:get 'k')
+    app = app_of "if x then tx:put(x, 'new') return nil, nil end require('flotilla.jobs').every(tx, 't', '1s', 'p', 'k')"
+    app:call 'p'
+    fails(function() app:run(5) end, 'the reason in')
+    assert.is_nil(app:get 'k')
   end)
 end)
 

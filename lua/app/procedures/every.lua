@@ -14,7 +14,7 @@ return function(tx, procedure, period_ms, at, key, ...)
   local delay_ms = period_ms - (tx.now - at) % period_ms
   native.schedule(tx, key, delay_ms, '.every', procedure, period_ms, at, key, ...)
   local _, arguments = native.timer(key) -- as they are before the procedure can change a table in them
-  local result, reason = procedure_of(procedure)(tx, ...)
+  local result, reason = native.check_refusal(procedure_of(procedure)(tx, ...))
   if result or reason == nil then return result end
   native.undo() -- a refusal writes nothing, but the timer goes on
   native.schedule(tx, key, delay_ms, '.every', unpack(msgpack.decode(arguments), 1, 4 + select('#', ...)))

@@ -42,6 +42,12 @@ static bool is_of_number(uint8_t c)
     return isdigit(c) || c == '.' || c == 'e' || c == '+' || c == '-';
 }
 
+/* The rounded text of 1/3 is the beginning of the exact one, which tx:put() and json.encode() write. */
+static bool is_cut_fraction(struct bytes in, size_t from, size_t to)
+{
+    return to < in.len && isdigit(in.data[to]) && memchr(in.data + from, 'e', to - from) == NULL;
+}
+
 /* Digits may stand directly before and after a noted text, so each part that looks like a number is looked up. In a
  * value only those with a point or an exponent are, so that its other digits cost nothing. */
 static bool has_noted_text(lua_State *L, const struct map *texts, struct bytes in, bool is_key)
@@ -55,7 +61,7 @@ static bool has_noted_text(lua_State *L, const struct map *texts, struct bytes i
         script_limit_charge(L, 1);
         for (size_t end = at; end < in.len && end - at < TEXT_LEN_MAX && is_of_number(in.data[end]);
              end++)
-            if (end > sign &&
+            if (end > sign && (is_key || !is_cut_fraction(in, at, end + 1)) &&
                 map_get_u64(texts, map_hash_bytes(bytes_from(in.data + at, end + 1 - at), 0)))
                 return true;
     }
