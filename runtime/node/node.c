@@ -449,7 +449,7 @@ static void make_handlers(struct node *n)
     p->procedures = node_procedures_new(n, p->txn, p->apps, p->procedure_stats);
     p->redis = node_redis_new(n, p->txn, p->procedures, p->logins);
     p->modes = node_modes(n, p->hashed, p->eventual, p->txn);
-    p->backups = node_backups_new(n, p->eventual, p->drops);
+    p->backups = node_backups_new(n, p->eventual, p->drops, p->txn);
     node_eventual_serve(p->eventual);
     node_console_serve(n);
     p->evidence = node_evidence_new(n);

@@ -487,6 +487,11 @@ struct txn_op txn_draft_op_of(const struct txn_edit *edit)
                             .timer = edit->sets_timer ? *row->timer : (struct txn_timer){ 0 } };
 }
 
+bool txn_draft_has_writes(const struct txn_draft *d)
+{
+    return d->edit_count > 0;
+}
+
 const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count)
 {
     must_grow(d->ops, d->op_cap, d->edit_count);

@@ -184,6 +184,7 @@ bool txn_draft_exempt(struct txn_draft *d, bool is_exempt);
 MUST_USE err_t txn_draft_load_written(struct txn_draft *d, struct err *e);
 /* Returns a check for each value that has ended during the call, in no order. */
 const struct txn_op *txn_draft_ended(const struct txn_draft *d, uint32_t *count);
+bool txn_draft_has_writes(const struct txn_draft *d);
 /* Returns the call's writes in the order of their keys, valid until the next call begins. */
 const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count);
 /* Gives the written keys their version, and returns it. */

@@ -104,17 +104,30 @@ run 0 in_standby admin policy.revision -o json && says moon && says split.max_by
 case_of 'a promotion is refused while clients write, and the standby goes on'
 mkdir -p "$tmp/app/procedures"
 echo "return function(tx) tx:put('ticks', (tx:get 'ticks' or '') .. '.') tx:schedule('tick', '200ms', 'tick') end" >"$tmp/app/procedures/tick.lua"
+echo "return function(tx) tx:schedule('reminder', '1h', 'tick') end" >"$tmp/app/procedures/remind.lua"
 run 0 "$f" namespace create shop --mode txn
 run 0 "$f" app push -n shop "$tmp/app"
 run 0 "$f" call -n shop tick
-while "$f" kv put -n shop counter 1; do sleep 0.1; done >/dev/null 2>&1 &
-writer=$!
-until_does has_reached "$(now)" -e "$second"
-run 1 in_standby restore "$repo" --promote && errs 'changes of its clients' && errs --force
+# The rows of the last three look like those of a timer.
+puts() { "$f" kv put -n shop counter 1; }
+deletes() { "$f" kv delete -n shop "old$((++deleted))"; }
+sets_timers() { "$f" call -n shop remind; }
+commits_over_regions() { "$f" txn -n shop put a 1 put z 1; }
+seq 2000 | sed 's/.*/{"key_text":"old&","value_text":"1"}/' >"$tmp/old"
+run 0 "$f" kv load -n shop "$tmp/old"
+until_does "$f" region split -n shop y
+deleted=0
+for writes in puts deletes sets_timers commits_over_regions; do
+    run 0 $writes
+    while :; do $writes; sleep 0.1; done >/dev/null 2>&1 &
+    writer=$!
+    until_does has_reached "$(now)" -e "$second"
+    run 1 in_standby restore "$repo" --promote && errs 'changes of its clients' && errs --force
+    stop writer
+done
 run 0 kill -0 "$standby"
 
 case_of 'but not for timers and expiry'
-stop writer
 for i in 2 3 4 5 6; do run 0 "$f" kv put -n shop "session$i" 1 --ttl "${i}s"; done
 until_does has_reached "$(now)" -e "$second"
 run 0 in_standby restore "$repo" --promote && errs 'none is known to be of a client'

@@ -36,12 +36,17 @@ end
 
 --- Returns the plan of a span, if all its changes can be had.
 ---@param span { from: any, to: any }
----@return { parts: table[], recoveries: number }?
+---@return { parts: table[], recoveries: number, client_write: any? }?
 ---@return repository.Miss?
 function feed.plan(span)
   local plan, problem = native.try('request', 'ChangesPlan', { from = span.from, to = span.to })
   if problem then return miss('failed', '%s', problem) end
-  if plan.state == WHOLE then return { parts = plan.parts, recoveries = stamps.number_of(plan.recoveries) } end
+  if plan.state == WHOLE then
+    local client_write = u64(plan.client_write or 0)
+    return {
+      parts = plan.parts, recoveries = stamps.number_of(plan.recoveries), client_write = client_write > span.from and client_write or nil,
+    }
+  end
   local region = tostring(plan.region)
   if plan.state == LOST then return miss('lost', 'no store has all changes of region %s any more', region) end
   if region == '0' then return miss('late', 'the stores of some keys do not answer') end
@@ -112,11 +117,13 @@ local READERS = {
 }
 READERS.revoked, READERS.redis, READERS.namespace_pauses = READERS.users, READERS['revision|'], READERS.replicas
 
---- After an automatic rollback, the table of hard rules decides which rules belong to the policy.
+--- Only the table of hard rules shows a change in a lua_dir, and which rules belong to the policy after an automatic rollback.
 function READERS.rules()
   local revision = cli.ask 'policy.revision'
-  return revision and (revision.is_automatic and READERS['revision|'] '' or not revision.is_automatic and {}) or nil
+  if revision and revision.files and not revision.is_automatic then return {} end
+  return revision and READERS['revision|'] ''
 end
+
 local SUBJECTS = {
   users = 'a user or a right', revoked = 'a revocation', ['revision|'] = 'the policy', replicas = 'a number of replicas',
   namespace_pauses = 'a pause',
@@ -175,7 +182,7 @@ end
 -- ---- Rows ----
 
 --- Fetches the changes of a plan.
----@param plan { parts: table[] }
+---@param plan { parts: table[], client_write: any? }
 ---@param bytes_max number
 ---@return { rows: string, settings: string }?
 ---@return repository.Miss?
@@ -198,6 +205,7 @@ function feed.fetch(plan, bytes_max)
   end
   local events = read_settings(setting_rows)
   if not events then return miss('failed', 'the users, the policy or an app have changed, and could not be read') end
+  events[#events + 1] = plan.client_write and { stamp = plan.client_write, name = settings.CLIENT_WRITE, text = '' }
   return { rows = table.concat(pages), settings = settings.encode(events) }
 end
 

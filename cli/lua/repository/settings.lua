@@ -7,11 +7,13 @@
 --   pauses:last              the stamp of the last change of a pause. The stop of the writes is one, and forbids all others
 --   lacking:ID               the name of a namespace whose first rows are missing: it was being restored during the backup
 --   doubt:ID, doubt:ROW      what the follower could not read as it was then; empty: nothing
+--
+-- A file may also have the event CLIENT_WRITE, which is no setting: a client has written to a txn namespace at its stamp.
 
 local cli = require 'cli'
 local native = require 'repository.native'
 
-local settings = {}
+local settings = { CLIENT_WRITE = 'written' }
 
 local REDIS_CLUSTER_VERSION = 5 -- as in a backup
 
@@ -46,16 +48,21 @@ function settings.encode(events)
 end
 
 ---@param text string  with a good signature
----@return repository.Event[]
+---@return repository.Event[]  those of settings
+---@return any client_write    the stamp of the last one; 0: there is none
 function settings.decode(text)
-  local events, at = {}, 1
+  local events, client_write, at = {}, u64(0), 1
   while at <= #text do
     local stamp, name, bytes, from = text:match('^(%d+) (%S+) (%d+)\n()', at)
     if not stamp then cli.fail(cli.NO, 'the settings in a file of changes are malformed') end
     at = from + tonumber(bytes)
-    events[#events + 1] = { stamp = u64(stamp), name = name, text = text:sub(from, at - 1) }
+    if name ~= settings.CLIENT_WRITE then
+      events[#events + 1] = { stamp = u64(stamp), name = name, text = text:sub(from, at - 1) }
+    elseif u64(stamp) > client_write then
+      client_write = u64(stamp)
+    end
   end
-  return events
+  return events, client_write
 end
 
 ---@param app table  a result of app.export
@@ -134,6 +141,11 @@ end
 ---@return table
 function settings.head(all, stamp)
   local head = { stamp = stamp, users = all.users, policy = all.policy, scripts = all.scripts, namespaces = {} }
+  if settings.lacking(all) then -- a head has no field for that
+    local revision = all.policy ~= '' and cli.json(all.policy) or {}
+    revision.lacking_namespace = settings.lacking(all)
+    head.policy = native.to_json(revision)
+  end
   for _, ns in ipairs(settings.namespaces(all)) do
     if ns.app ~= '' and ns.still_ms then ns.app = native.to_json { files = cli.json(ns.app).files, still_ms = ns.still_ms } end
     head.namespaces[#head.namespaces + 1] = not ns.is_restoring and {

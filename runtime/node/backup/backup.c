@@ -61,12 +61,13 @@ static const struct node_method methods[] = {
 };
 
 struct node_backups *node_backups_new(struct node *n, struct node_eventual *eventual,
-                                      struct node_drops *drops)
+                                      struct node_drops *drops, const struct node_txn *txn)
 {
     struct node_backups *b = must_calloc(1, sizeof *b);
     b->node = n;
     b->eventual = eventual;
     b->drops = drops;
+    b->txn = txn;
     node_restores_serve(b);
     list_init(&b->cuts);
     list_init(&b->begins);

@@ -35,9 +35,10 @@ struct node;
 struct node_backups;
 struct node_eventual;
 struct node_drops;
+struct node_txn;
 
 struct node_backups *node_backups_new(struct node *n, struct node_eventual *eventual,
-                                      struct node_drops *drops);
+                                      struct node_drops *drops, const struct node_txn *txn);
 /* Lets all writes continue, and ends all requests for backups. Call it before the regions stop. NULL is allowed. */
 void node_backups_stop(struct node_backups *b);
 /* Call it after the regions have stopped. NULL is allowed. */

@@ -70,6 +70,7 @@ struct node_backups {
     struct node *node;
     struct node_eventual *eventual;
     struct node_drops *drops;
+    const struct node_txn *txn;
     struct list cuts;                /* struct backup_cut */
     struct list begins;              /* requests that this node coordinates (begin.c) */
     struct list reads;               /* requests that wait for a confirmation (read.c) */

@@ -13,6 +13,7 @@
 #include "pd/version.h"
 #include "proto/backuppb.h"
 #include "region/change_log.h"
+#include "txn/txn.h"
 
 enum {
     /* These limit the changes that a read returns, and those that it looks at. */
@@ -73,7 +74,8 @@ void changes_survey(struct node_backups *b, uint64_t from, uint64_t to, struct b
     struct survey s = { .m = PB(ChangesSurveyResponse, .status = PB(Status),
                                 .stamp = region_hlc_certain(n->regions),
                                 .wall_ms = env_wall(n->env) / MS, .log = cursor.log,
-                                .position = cursor.position, .end = cursor.end),
+                                .position = cursor.position, .end = cursor.end,
+                                .client_write = node_txn_last_client_write(b->txn)),
                         .arena.cap = SIZE_MAX };
     if (to != 0)
         region_change_log_survey(n->regions, from, to, add_span, add_partial, &s);

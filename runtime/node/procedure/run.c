@@ -224,11 +224,9 @@ static size_t reply_max_of(const struct procedure_call *c)
 static err_t check_writes(const struct procedure_stage *stage, const struct procedure_call *c,
                           struct err *e)
 {
-    uint32_t count;
     if (!stage->are_writes_stopped)
         return txn_draft_check_space(stage->draft, e);
-    txn_draft_ops(stage->draft, &count);
-    return count == 0 || procedure_is_dry_run(c)
+    return !txn_draft_has_writes(stage->draft) || procedure_is_dry_run(c)
                ? ERR_OK
                : err_set(e, ERR_FAILED_PRECONDITION, PD_WRITES_ARE_STOPPED);
 }
@@ -293,6 +291,8 @@ static uint64_t run_procedure(struct procedure_states *states, struct procedure_
     c->report.is_known = call.is_known;
     if (c->last.rc != ERR_OK || procedure_is_dry_run(c))
         txn_draft_undo(stage->draft);
+    else if (c->message != NULL && txn_draft_has_writes(stage->draft))
+        txn_note_client_write(c->owner->txn, c->since);
     if (c->sample.weight != 0)
         sample_keys(c, stage);
     return call.instructions;

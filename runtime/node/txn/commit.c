@@ -71,6 +71,8 @@ void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
         m->sum = (int64_t)number;
     else if (rc == ERR_OK && c->request.message->n_writes > 0)
         m->version = number;
+    if (rc == ERR_OK && c->request.message->n_writes > 0)
+        txn_note_client_write(c->txn, c->since);
     node_answer(&c->call, rc, &m->base);
     commit_free(c);
 }

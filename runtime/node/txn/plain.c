@@ -70,6 +70,8 @@ static void written(struct region_write *w)
     struct storage_result *results = must_have(arena_zalloc(&p->arena, w->count, sizeof *results));
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++)
         results[i] = *region_write_result(w, i);
+    if (rc == ERR_OK)
+        txn_note_client_write(p->txn, p->since);
     p->request->apply = NULL;
     p->request->results = results;
     write_end(p, rc);

@@ -233,6 +233,11 @@ const struct txn_limits *node_txn_limits(const struct node_txn *t)
     return t->limits;
 }
 
+uint64_t node_txn_last_client_write(const struct node_txn *t)
+{
+    return t->last_client_write;
+}
+
 const struct node_txn_stats *node_txn_stats(const struct node_txn *t)
 {
     return &t->stats;

@@ -63,6 +63,10 @@ void node_txn_tick(struct node_txn *t, uint32_t ns, struct bytes key, uint64_t a
 void node_txn_resolve(struct node_txn *t, uint32_t ns, struct bytes key,
                       const struct txn_lock *lock);
 
+/* Returns the stamp at which the last write of a client has arrived at this store; 0: none has since its start. The
+ * rows cannot tell that from what a timer has written. */
+uint64_t node_txn_last_client_write(const struct node_txn *t);
+
 struct node_txn_stats {
     uint64_t attempts; /* at transactions that need more than one log entry */
     uint64_t waits;    /* pauses of requests, mostly because of a lock */

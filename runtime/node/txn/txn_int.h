@@ -1,6 +1,8 @@
 /* Shared by the files that serve requests of txn namespaces. */
 #pragma once
 
+#include <stdatomic.h>
+
 #include "base/forecast.h"
 #include "base/map.h"
 #include "base/pool.h"
@@ -34,7 +36,15 @@ struct node_txn {
     struct forecast forecast;
     bool stopped;
     struct node_txn_stats stats;
+    _Atomic uint64_t last_client_write;
 };
+
+/* For node_txn_last_client_write(). Any thread. */
+static inline void txn_note_client_write(struct node_txn *t, uint64_t since)
+{
+    if (since > atomic_load_explicit(&t->last_client_write, memory_order_relaxed))
+        atomic_store_explicit(&t->last_client_write, since, memory_order_relaxed);
+}
 
 /* Refuses the writes of clients to a namespace of the mode redis: ERR_FAILED_PRECONDITION. */
 MUST_USE err_t txn_check_writable(const struct node_txn *t, uint32_t ns, struct err *e);

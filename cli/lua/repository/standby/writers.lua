@@ -1,4 +1,6 @@
 -- Whether clients still write to the first cluster. A promotion looks for that in the change files before it takes the standby over.
+-- Where timers run, not all rows show who has written them. So the stores report the last write of a client there, unless they are
+-- of release 0.7.
 
 local archive = require 'repository.archive'
 local cli = require 'cli'
@@ -19,12 +21,14 @@ local WATCH_MS_MAX = 8000 -- for so long it looks for another file
 ---@param all repository.Settings
 ---@return any
 local function last_write(repo, file, content, all)
-  settings.apply(all, settings.decode(archive.unseal(repo, content.sealed_settings)), file.from, file.to)
+  local events, reported = settings.decode(archive.unseal(repo, content.sealed_settings))
+  settings.apply(all, events, file.from, file.to)
   local namespaces = {}
   for i, ns in ipairs(settings.namespaces(all)) do
     namespaces[i] = { id = ns.id, mode = ns.mode, has_timers = ns.app ~= '' or ns.mode:find '^redis' ~= nil }
   end
-  return u64(native.last_client_write(archive.unseal(repo, content.sealed_rows), namespaces))
+  local found = u64(native.last_client_write(archive.unseal(repo, content.sealed_rows), namespaces))
+  return found > reported and found or reported
 end
 
 --- Watches the repository for up to two more files. The first one may have writes from before this call, which prove nothing.
