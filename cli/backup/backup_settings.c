@@ -117,6 +117,20 @@ static int read_apps(struct cli *cli, struct backup_settings *s, struct backup_n
     return CLI_OK;
 }
 
+/* The cluster may obey hard rules whose files are gone, or are not on this node. */
+static void check_rules(struct cli *cli, struct backup_settings *s)
+{
+    struct value *policy = NULL;
+    if (value_from_json(buf_bytes(&s->policy), &policy, NULL) == ERR_OK &&
+        value_get(policy, "lacking_rules") != NULL) {
+        cli_warn(cli, "the lua_dir of this node lacks hard rules that are in force: put their "
+                      "files back, give them up with `flotilla policy adopt --loosen-rules`, or "
+                      "name a node that has them with --endpoint");
+        s->problem = "it lacks hard rules";
+    }
+    value_free(policy);
+}
+
 int backup_settings_read(struct cli *cli, struct backup_settings *s, struct backup_namespace *all,
                          size_t count)
 {
@@ -127,6 +141,8 @@ int backup_settings_read(struct cli *cli, struct backup_settings *s, struct back
                                    &s->policy);
     if (code == CLI_OK)
         code = append_admin_result(cli, s, "policy.export", NULL, "scripts", &s->scripts);
+    if (code == CLI_OK)
+        check_rules(cli, s);
     return code == CLI_OK ? read_apps(cli, s, all, count) : code;
 }
 

@@ -17,6 +17,7 @@ local TELL_MS = 3000  -- without a terminal, a wait is printed when it has laste
 local AHEAD_MS = 2000 -- a store whose stamps are further ahead of another's is named
 local SPREAD_MS = 5000 -- `resume-writes` waits at most so long for the stores, so that the next write succeeds
 local RESUMED = 'do not promote a standby: somebody has resumed the writes meanwhile'
+local RESUME = 'flotilla backup resume-writes --not-promoted'
 local SILENT = 'the placement driver does not answer'
 
 ---@class switchover.Barrier
@@ -31,8 +32,7 @@ local function wait(deadline, find_obstacle)
   local tell_at, told = posix.now() + TELL_MS, nil
   for obstacle in find_obstacle do
     if posix.now() >= deadline then
-      cli.fail(cli.NO, 'do not promote a standby yet: %s. Writes stay stopped: run this command again, or flotilla backup resume-writes',
-        obstacle)
+      cli.fail(cli.NO, 'do not promote a standby yet: %s. Writes stay stopped: run this command again, or %s', obstacle, RESUME)
     elseif obstacle ~= told and posix.now() >= tell_at and not cli.is_interactive() then
       cli.warn('waiting: %s', obstacle)
       tell_at, told = posix.now() + TELL_MS, obstacle
@@ -93,9 +93,9 @@ local function choose(all, name)
     if not name or record.repository == name then chosen[#chosen + 1] = record end
   end
   if not chosen[1] then
-    cli.fail(cli.NO, 'writes are stopped, but %s. Run this command again then, or flotilla backup resume-writes',
+    cli.fail(cli.NO, 'writes are stopped, but %s. Run this command again then, or %s',
       all[1] and ('no changes are saved in %s: choose from %s'):format(name, table.concat(names, ', '))
-        or 'no repository saves the changes: start flotilla backup follow')
+        or 'no repository saves the changes: start flotilla backup follow', RESUME)
   end
   return chosen
 end

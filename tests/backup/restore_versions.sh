@@ -45,6 +45,11 @@ stop standby
 mark=$("$f" kv put -n app config/a mistake --stamp)
 until_does "$f" region split -n untouched z # the restored rows get a region in which nothing else happens
 
+case_of 'a time in the future is refused'
+for at in "$(date -u -d '+1 hour' +%FT%TZ)" "$(date -u -d '+2 days' +%F)"; do
+    TZ=UTC run 2 "$f" restore "$repo" --at "$at" --namespace app --as later && errs 'in the future'
+done
+
 case_of 'a mark from before the restore is refused, and a later one is not'
 run 0 "$f" namespace drop app --yes
 run 0 "$f" restore "$tmp/all" --namespace app

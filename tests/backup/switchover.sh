@@ -165,6 +165,10 @@ cluster_start 1 && cluster_start 2 || exit 2
 until_does "$f" kv get -n shop brief
 run 3 "$f" kv put k v && errs "$STOPPED"
 
+case_of 'a restore is refused before it begins'
+run 1 "$f" restore "$repo" --namespace carts --as carts-old && errs 'nothing was restored' && errs 'resume-writes --not-promoted'
+[[ $err != *'not finished'* ]] || failed "it has begun: $err"
+
 case_of 'to resume needs a confirmation, and then time catches up'
 run 2 "$f" backup resume-writes && errs --not-promoted
 run 1 "$f" admin backup.resume_writes && errs 'both clusters'

@@ -186,7 +186,7 @@ local function read_moment(repo, stretch, stamp)
   end
   local reached = archive.read_stretch(repo, stretch, moment.from, stamp, function(file, changes)
     if not changes then return end
-    settings.apply(all, settings.decode(archive.unseal(repo, changes.sealed_settings)), moment.from, stamp)
+    settings.apply(all, (settings.decode(archive.unseal(repo, changes.sealed_settings))), moment.from, stamp)
     if changes.row_bytes > 0 then
       if #group >= GROUP_FILES or group.bytes + changes.row_bytes > GROUP_BYTES then end_group() end
       group[#group + 1] = file.folder ~= group.folder and file.folder .. '/' or nil
@@ -208,23 +208,32 @@ local function read_moment(repo, stretch, stamp)
   return moment
 end
 
+--- Fails if a time or a whole day is still to come, also by the clock that has dated the repository.
+---@param repo repository.Contents
+---@param files repository.ChangesFile[]  up to that time
+---@param at string?
+local function refuse_future(repo, files, at)
+  local ms, reached = options.at(at, options.is_date(at) and 'since' or nil), native.describe_process().now_ms
+  for _, backup in ipairs(repo.backups) do reached = math.max(reached, backup.time_ms) end
+  for _, file in ipairs(files) do reached = math.max(reached, file.to_ms) end
+  if ms > reached and ms < math.huge then cli.usage('--at: %s is in the future. For the latest moment, leave out --at', time(ms)) end
+end
+
 --- Returns the moment that --at means, once all its files were read; nil: it means a backup.
 ---@param repo repository.Contents
 ---@param at string?
 ---@return repository.Moment?
 function moments.find(repo, at)
-  if not archive.exists(repo) or options.is_backup(at) then return nil end
+  if options.is_backup(at) then return nil end
+  if not archive.exists(repo) then return refuse_future(repo, {}, at) end
   local ms = options.at(at)
   ms = ms < math.huge and math.floor(ms) or ms
   local base = catalog.last(repo.backups, function(backup) return not backup.problem and backup.time_ms <= ms end)
   local last = catalog.last(repo.backups, function(backup) return backup.has_manifest and backup.time_ms <= ms end)
-  local is_future = ms > native.describe_process().now_ms
-  if at and is_future and not options.is_date(at) then
-    cli.warn('%s is in the future, so it means the latest moment', at)
-  end
   while true do -- a file that turns out to be damaged changes the stretches
     local files = archive.outline(repo, base and u64(base.stamp), ms)
-    local stretch, stamp = choose(repo, files, ms, is_future or options.is_date(at), options.is_date(at))
+    refuse_future(repo, files, at)
+    local stretch, stamp = choose(repo, files, ms, ms == math.huge or options.is_date(at), options.is_date(at))
     if not stretch then return nil end
     local moment = read_moment(repo, stretch, stamp)
     if moment and last and not last.stamp then

@@ -68,8 +68,8 @@ end
 local function check_last_backup(s)
   local backup = changes.last_backup(s.repo, {})
   local head = backup and cli.quietly(native.read_head, s.repo:streams_of(backup)) -- a round reports why it cannot be read
-  if not head then return end
-  local latest = { users = head.users, policy = head.policy, scripts = head.scripts, stamp = '0', params = '' }
+  if not (backup and head) then return end
+  local latest = { users = head.users, policy = head.policy, scripts = head.scripts, stamp = tostring(backup.stamp), params = '' }
   protection.refuse_early(s, nil, latest, settings.namespaces(settings.of_backup(head)))
 end
 

@@ -1,5 +1,6 @@
 -- flotilla restore. cli/backup/restore.c has its options.
 
+local catalog = require 'repository.catalog'
 local changes = require 'repository.standby.changes'
 local cli = require 'cli'
 local contents = require 'repository.contents'
@@ -13,29 +14,27 @@ local OF_STANDBY = { 'follow', 'promote', 'alert-after', 'as-is', 'stopped-at' }
 ---@field chain any  its files
 ---@field head restore.Head
 
---- Returns the users at the last moment of a repository, as in the head of a backup.
+--- Returns the latest users that can be read in a repository, as in the head of a backup.
 ---@param given table
 ---@return string
 local function read_latest_users(given)
-  local repo = contents.open_to_read(given)
-  local backup = changes.last_backup(repo, {})
-  if not backup then return '' end
-  local at, text = changes.position_of(backup), native.read_head(repo:streams_of(backup)).users
-  changes.skim(repo, at, function(piece)
-    for _, event in ipairs(piece.events) do
-      if event.name == 'users' and event.stamp > u64(at.done) then text = event.text end
-    end
+  local repo, text, is_whole = contents.open_to_read(given), '', true
+  local function read_from(backup)
+    local at = changes.position_of(backup)
+    text = native.read_head(repo:streams_of(backup)).users
+    changes.skim(repo, at, function(piece)
+      for _, event in ipairs(piece.events) do
+        if event.name == 'users' and event.stamp > u64(at.done) then text = event.text end
+      end
+    end)
+    return true
+  end
+  catalog.last(repo.backups, function(backup)
+    if not backup.problem and not cli.quietly(read_from, backup) then is_whole = false end
+    return text ~= ''
   end)
+  if not is_whole then cli.warn 'some later files cannot be read: repeat the revocations that only they have' end
   return text
-end
-
---- Adds the revocations since an earlier moment to its users. Whoever undoes the work of a stolen certificate must not revive that.
----@param head restore.Head
----@param given table
-local function add_later_revocations(head, given)
-  local latest = cli.quietly(read_latest_users, given) or ''
-  if latest == '' then return cli.warn 'the last revocations cannot be read: repeat those that came after this moment' end
-  head.users = users.with_revocations(head.users, latest)
 end
 
 --- Runs --users. It succeeds if the cluster has these users already, as after a restore of all namespaces.
@@ -115,13 +114,17 @@ end
 local function restore(given, backup)
   if given.scripts then return restore_scripts(backup.head, given.scripts) end
   if given.policy then return restore_policy(backup.head, given) end
-  if given.at and not (given.namespace or given['without-users']) then add_later_revocations(backup.head, given) end
+  if given.at and not (given.namespace or given['without-users']) then -- undoing the work of a stolen certificate must not revive it
+    backup.head.users = users.with_revocations(backup.head.users, read_latest_users(given))
+  end
   if given.users then return restore_users(backup.head, given) end
   local plan = require 'restore.steps'(given, backup)
   if given.namespace then return end
   local classes = policy.revision_of(backup.head).event_classes or ''
   if classes ~= '' then cli.call('backup.restore_event_classes', { classes = classes }) end
   mention_the_rest(backup.head, plan)
+  local lacking = policy.revision_of(backup.head).lacking_namespace
+  if lacking then cli.fail(cli.NO, 'all but "%s" is restored: take that from another backup, with --namespace', lacking) end
 end
 
 ---@param given table  the options, and in `with` the names of the files

@@ -4,6 +4,9 @@
 --   the policy that must be obeyed     --> its table of hard rules --> the keys that a store must not have
 --   the policy that the cluster runs   --> its table of hard rules --> the keys that a store will not get
 --
+-- A rule that allows all present stores cannot be compared so. It may forbid one that joins later, so the cluster needs a rule of
+-- that name or text for the same keys.
+--
 -- Only may_hold and may_learn forbid a store here. Too few stores, zones or labels for `voters` or `isolate` leak nothing.
 
 local cli = require 'cli'
@@ -12,12 +15,14 @@ local native = require 'repository.native'
 local posix = require 'posix'
 local ranges = require 'lib.rules.ranges'
 local replay = require 'lib.replay'
+local revisions = require 'lib.revisions'
 local scopes = require 'lib.rules.scopes'
 
 local placement = {}
 
 local PLANS_MAX = 10 -- until the rules are in force
 local ENOUGH = 255   -- in `places`
+local HTTP_RECORDS = 'http-idempotency-records'
 local POLL_MS, PATIENCE_MS = 250, 120000 -- without progress
 
 ---@class restore.Namespace one that gets rows
@@ -150,6 +155,42 @@ local function closed_to(saved, store)
   return ranges.join(rows), rows
 end
 
+--- Returns the rules that choose the stores of their keys, but forbid none of the present ones.
+---@param saved kv.RuleTable
+---@return kv.TableRule[]
+local function untested_rules(saved)
+  local rows = {}
+  for _, row in ipairs(saved.rules) do
+    local is_untested = row.from and row.voter and row.learner and not row.name:find ' %(exclusive%)$'
+    for column in ipairs(saved.stores) do is_untested = is_untested and not forbids(row, column) end
+    rows[#rows + 1] = is_untested and row or nil
+  end
+  return rows
+end
+
+--- Returns the names that a rule of one policy may have in another: its own, and those of files with the same text.
+---@param name string
+---@param from restore.Policy
+---@param to restore.Policy
+---@return table<string, boolean>
+local function names_of(name, from, to)
+  local names, text = { [name] = true }, revisions.texts(from --[[@as kv.Revision]])[('rules/%s.lua'):format(name)]
+  for _, file in ipairs(to.files or {}) do
+    if file.text == text then names[file.name:match '^rules/(.+)%.lua$' or name] = true end
+  end
+  return names
+end
+
+--- Returns the keys for which rules of these names choose the stores.
+---@param saved kv.RuleTable
+---@param names table<string, boolean>
+---@return kv.Bounds
+local function chosen_by(saved, names)
+  local rows = {}
+  for _, row in ipairs(saved.rules) do rows[#rows + 1] = names[row.name] and row.from and row.voter and row.learner and row or nil end
+  return ranges.join(rows)
+end
+
 --- Returns the keys for which the rules allow fewer stores than a region has voters. There a forbidden voter is not replaced.
 ---@param saved kv.RuleTable
 ---@return kv.Bounds
@@ -181,20 +222,25 @@ end
 ---@return kv.Bounds
 local function common(a, b) return ranges.minus(a, ranges.minus(a, b)) end
 
---- Returns a namespace that has some of these keys, and the rule that covers them.
+--- Returns words for the rows of a namespace that has some of these keys, and the rule that covers them.
 ---@param it restore.Capture
 ---@param wanted restore.Namespace[]
 ---@param keys kv.Bounds
 ---@param rows kv.TableRule[]
----@return restore.Namespace?
+---@return string?
 ---@return kv.TableRule?
 local function find_covered(it, wanted, keys, rows)
+  local of_records ---@type kv.TableRule?
   for _, namespace in ipairs(keys[1] and wanted or {}) do
     local own = common({ scopes.encode(it.ids[namespace]), scopes.encode(it.ids[namespace] + 1) }, keys)
     for _, row in ipairs(own[1] and rows or {}) do
-      if ranges.overlap(ranges.bounds(row), own) then return namespace, row end
+      if ranges.overlap(ranges.bounds(row), own) then
+        if namespace.name ~= HTTP_RECORDS then return ('the rows of "%s"'):format(namespace.name), row end
+        of_records = row
+      end
     end
   end
+  return of_records and 'the stored results of HTTP writes to its keys', of_records
 end
 
 --- Returns why rows would reach a forbidden store; nil if none would.
@@ -210,23 +256,31 @@ function placement.find_leak(wanted, own, future, obeyed)
   local short = short_keys(actual.saved)
   for _, store in ipairs(short[1] and actual.saved.stores or {}) do
     local closed, rows = closed_to(actual.saved, store)
-    local namespace, row = find_covered(it, wanted, common(common(closed, short), held_by(actual.regions, store)), rows)
-    if namespace and row then
-      return ('rule %s forbids store %s for "%s", and no other store can take its place (%s)'):format(row.name, tostring(store),
-        namespace.name, row.problem or 'see `flotilla policy rules`')
+    local what, row = find_covered(it, wanted, common(common(closed, short), held_by(actual.regions, store)), rows)
+    if row then
+      return ('rule %s forbids store %s for %s, and no other store can take its place (%s)'):format(row.name, tostring(store),
+        what, row.problem or 'see `flotilla policy rules`')
     end
   end
   for _, namespace in ipairs(wanted) do origins[it.ids[namespace]] = namespace.origin end
   for _, policy in ipairs(obeyed) do
     local required, why = tabulate(it, policy, own, origins)
     if not required then return ('the placement rules of the backup cannot be checked (%s)'):format(why) end
+    local whose, hint = policy == own and '' or ' of the backup', ' first (`flotilla restore --scripts FOLDER` writes those of the backup)'
     for _, store in ipairs(required.saved.stores) do
       local closed, rows = closed_to(required.saved, store)
-      local namespace, row = find_covered(it, wanted, ranges.minus(closed, (closed_to(actual.saved, store))), rows)
-      if namespace and row then
-        return ('rule %s%s forbids store %s for the rows of "%s", but no rule of this cluster would keep them from it: push such a rule '
-          .. 'first (`flotilla restore --scripts FOLDER` writes those of the backup)'):format(row.name,
-          policy == own and '' or ' of the backup', tostring(store), namespace.name)
+      local what, row = find_covered(it, wanted, ranges.minus(closed, (closed_to(actual.saved, store))), rows)
+      if row then
+        return ('rule %s%s forbids store %s for %s, but no rule of this cluster would keep them from it: push such a rule%s')
+          :format(row.name, whose, tostring(store), what, hint)
+      end
+    end
+    for _, row in ipairs(untested_rules(required.saved)) do
+      local chosen = chosen_by(actual.saved, names_of(row.name, policy, future))
+      local what = find_covered(it, wanted, ranges.minus(ranges.bounds(row), chosen), { row })
+      if what then
+        return ('rule %s%s says which stores may have %s, but no rule of that name would hold for them here, so a store that joins '
+          .. 'later could get them: push such a rule%s'):format(row.name, whose, what, hint)
       end
     end
   end

@@ -40,10 +40,22 @@ function policy.of_backup(head)
   return { files = revision.files or scripts[1] and scripts, params = revision.params or {}, is_pushed = revision.files ~= nil }
 end
 
---- Returns true if the backup could not save the scripts that were in force.
+--- Returns true if the backup could not save all hard rules that were in force, and what the cluster does not have in their place.
 ---@param head repository.Head
----@return boolean
-function policy.is_lacking(head) return head.scripts == '' and not policy.revision_of(head).files end
+---@param own restore.Policy
+---@return boolean is_lacking
+---@return string? obstacle
+function policy.find_lacking(head, own)
+  local revision, has = policy.revision_of(head), {}
+  if head.scripts == '' and not revision.files then
+    return true, not own.files and 'the backup lacks its policy, which may have had hard rules: push that first' or nil
+  end
+  for _, name in ipairs(revision.lacking_rules and cli.call('backup.read_last_good').placing_rules or {}) do has[name] = true end
+  for _, name in ipairs(revision.lacking_rules or {}) do
+    if not has[name] then return true, ('the backup may lack the hard rule %s, which was in force: push that rule first'):format(name) end
+  end
+  return revision.lacking_rules ~= nil
+end
 
 ---@return restore.Policy
 ---@return integer revision

@@ -19,6 +19,7 @@ local protection = {}
 ---@field is_partial boolean?       of one namespace: the backup's rules are checked, but nothing is taken from it
 ---@field replaces_users boolean?   those of the cluster came from an earlier backup, and give way
 ---@field replaces_policy boolean?  the same for its pushed policy
+---@field is_unread boolean?        the head has no policy because no backup was read yet
 
 ---@class restore.Plan
 ---@field options restore.Options
@@ -49,7 +50,9 @@ end
 ---@return string? obstacle
 local function plan_rules(plan, head, namespaces)
   local saved, own, base = policy.of_backup(head), policy.of_cluster()
-  local future = plan.options.is_partial and own or policy.merge(saved, own, plan.options.replaces_policy)
+  local is_lacking, why = policy.find_lacking(head, own)
+  if why and not plan.options.is_unread then return why end
+  local future = plan.options.is_partial and own or policy.merge(saved, own, plan.options.replaces_policy and not is_lacking)
   local obeyed, lacks_origin = {}, nil
   plan.policy, plan.base = not policy.is_same(future, own) and future or nil, base
   plan.keeps_policy = (saved.is_pushed or policy.has_rules(saved)) and own.files and future.files == own.files
@@ -57,8 +60,7 @@ local function plan_rules(plan, head, namespaces)
   for _, namespace in ipairs(namespaces) do lacks_origin = lacks_origin or namespace.lacks_origin end
   if policy.has_rules(saved) and not policy.is_same(saved, future) then obeyed[1] = saved end
   if policy.has_rules(future) and lacks_origin then obeyed[#obeyed + 1] = future end
-  local why = (obeyed[1] or policy.has_rules(future)) and placement.find_leak(namespaces, own, future, obeyed) or nil
-  return why and why .. '\nto restore the rows wherever they land, give --ignore-rules'
+  return (obeyed[1] or policy.has_rules(future)) and placement.find_leak(namespaces, own, future, obeyed) or nil
 end
 
 --- Works out what a restore must do first, and whether it may begin.
@@ -71,7 +73,8 @@ function protection.plan(head, namespaces, options)
   local problem = not (options.without_users or options.is_partial) and plan_users(plan, head) or nil
   plan.user_obstacle = problem and ('the users and revocations of the backup come first, but cannot be restored: %s\n'
     .. 'to do without them, give --without-users'):format(problem)
-  plan.rule_obstacle = not options.ignore_rules and plan_rules(plan, head, namespaces) or nil
+  problem = not options.ignore_rules and plan_rules(plan, head, namespaces) or nil
+  plan.rule_obstacle = problem and problem .. '\nto restore the rows wherever they land, give --ignore-rules'
   return plan
 end
 

@@ -11,12 +11,11 @@ local cli = require 'cli'
 local lock = require 'restore.lock'
 local marks = require 'restore.mark'
 local native = require 'repository.native'
-local policy = require 'restore.policy'
 local protection = require 'restore.protection'
 local stamps = require 'repository.stamps'
 local targets = require 'restore.targets'
 
-local PAUSE_VERSION = 6   -- of the cluster
+local PAUSE_VERSION, LOCK_VERSION = 6, 8 -- of the cluster
 local TAKE_OVER_MS = 2000 -- a restore that runs reads the mark every second
 
 ---@class restore.Head: repository.Head
@@ -143,17 +142,14 @@ local function plan_protection(r)
     { without_users = given['without-users'] ~= nil, ignore_rules = given['ignore-rules'] ~= nil, is_partial = given.namespace ~= nil })
   local obstacles = { plan.user_obstacle }
   obstacles[#obstacles + 1] = plan.rule_obstacle
-  if not (given.namespace or given['ignore-rules']) and policy.is_lacking(r.backup.head) and not policy.of_cluster().files then
-    obstacles[#obstacles + 1] = 'the backup lacks its policy, which may have had hard rules. Push that first, or give --ignore-rules'
-  end
   if obstacles[1] then cli.fail(cli.NO, 'nothing was restored: %s', table.concat(obstacles, '\n')) end
   return plan
 end
 
 -- ---- Preparing ----
 
---- Waits until every other restore has read the new mark and ended, and the nodes have heard of the locks. Then the sequence
---- numbers of this restore are greater than those of an earlier attempt.
+--- Waits until every other restore has read the new mark and ended. Then the sequence numbers of this restore are greater than
+--- those of an earlier attempt.
 ---@param r restore.Run
 local function take_over(r)
   cli.sleep(TAKE_OVER_MS)
@@ -288,6 +284,7 @@ local function change_cluster(r, plan)
   for _, target in ipairs(r.is_all_written and {} or r.targets) do lock.close(target) end
   protect(r, plan)
   if marks_default then take_over(r) elseif not r.default then mark_temporary(r) end
+  if not r.is_all_written and r.version >= LOCK_VERSION then lock.confirm(r.targets) end
   for _, target in ipairs(r.targets) do restore_app(r, target) end
   local written = write_rows(r)
   replace_incomplete(r, written)
@@ -334,6 +331,10 @@ return function(given, backup)
   for _, target in ipairs(r.targets) do r.default = targets.is_default(target) and target or r.default end
   cli.catch_interrupts()
   read_clock(r)
+  if (cli.ask 'backup.read_last_good' or {}).writes_stopped then
+    cli.fail(cli.NO, "nothing was restored: this cluster's writes are stopped for a switchover. Restore into the cluster that takes "
+      .. 'over, or if none does, first run flotilla backup resume-writes --not-promoted')
+  end
   look(r)
   local plan = plan_protection(r)
   local ok, result = pcall(change_cluster, r, plan)

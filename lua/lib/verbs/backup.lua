@@ -38,16 +38,31 @@ local function record_receipt(backup, host)
   return { is_recorded = false }
 end
 
+--- Returns true if this node's lua_dir may not have the hard rules that are in force. A gateway does not report its rules.
+---@param status table
+---@param host kv.Host
+---@return boolean
+local function lacks_rules(status, host)
+  local has_rules, node = false, status.other_rules_on and status.other_rules_on[1] and host.call('status').node_id
+  for _, store in ipairs(status.other_rules_on or {}) do
+    if tostring(store) == tostring(node) then return true end
+  end
+  for _, file in ipairs(host.call('policy.export')) do has_rules = has_rules or file.name:find '^rules/' ~= nil end
+  return status.awaits_consent or not has_rules
+end
+
 --- Returns the policy that a restore must push, and the options of Redis.
 ---@param host kv.Host
 ---@return table
 local function read_policy(_, host)
-  local revision, status = host.call('policy.revision'), host.call('backup.status', { with_cluster = true })
+  local revision, status = host.call('policy.revision'), host.call('backup.status', { with_cluster = true, with_rules = true })
   if revision.is_automatic and status.retains_rules ~= false then
     local failed = host.call('policy.revision', { revision = revision.revision - 1 })
     revision.files = revision.files or failed.files and host.call('policy.export')
     require('lib.revisions').take_rules(revision, failed)
   end
+  local placing = status.placing_rules or {}
+  revision.lacking_rules = placing[1] and not revision.files and lacks_rules(status, host) and placing or nil
   revision.event_classes = status.event_classes ~= '' and status.event_classes or nil
   return revision
 end
@@ -90,7 +105,7 @@ repository, until `flotilla backup run` makes one in another.
   },
   {
     name = 'backup.read_policy', request = 'policy.revision', run = read_policy, command = false,
-    doc = 'The revision in force, with the hard rules that an automatic rollback has retained; for backups.',
+    doc = 'The revision in force, with the hard rules that an automatic rollback has retained, or the names of lacking ones; for backups.',
   },
   {
     name = 'backup.read_bounds', request = 'backup.status', command = false,

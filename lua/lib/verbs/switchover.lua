@@ -31,7 +31,7 @@ return {
       summary = 'stop all writes for a switchover, and wait until the repository has the last one',
       detail = [[
 Reads go on. Writers get FAILED_PRECONDITION, timers do not run, and keys do not expire. Namespaces, apps and users cannot be
-changed. The stop survives restarts, and lasts until `flotilla backup resume-writes`.
+changed. The stop survives restarts, and lasts until `flotilla backup resume-writes --not-promoted`.
 The command waits until every store has stopped and has sent its pending eventual writes, and until `flotilla backup follow` has
 saved them all. It then prints the `time` for `flotilla restore --promote --stopped-at`. Otherwise it exits with 1, and names the
 store or repository. Writes stay stopped then, and after Ctrl-C too. The command is safe to repeat.

@@ -46,18 +46,28 @@ static void add_settings(void *user, const struct storage_namespace *ns)
         value_set_number(v, "still_ms", (double)hlc_physical(pause.still_at));
 }
 
-/* Returns true if an automatic rollback has restored other hard rules than those in force, or that is not known yet. */
-static bool retains_rules(struct node *n)
+/* Says whether the scripts have other hard rules than those in force: `retains_rules` if these may be retained. */
+static void describe_rules(struct node *n, struct value *ret)
 {
     struct pd_view view;
     struct value rules = { 0 };
-    if (!value_get_bool(pd_revisions_in_force(n->pd), "is_automatic", false))
-        return false;
     if (pd_get_recent_view(n->pd, &view, NULL) == ERR_OK)
         pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), &rules);
-    bool is_in_force = value_get_bool(&rules, "in_force", false);
+    value_set_bool(ret, "retains_rules", !value_get_bool(&rules, "in_force", false));
+    value_set_bool(ret, "awaits_consent", value_get_bool(&rules, "awaits_consent", false));
+    if (value_get(&rules, "other_rules_on") != NULL)
+        value_put_copy(value_set(ret, "other_rules_on"), value_get(&rules, "other_rules_on"));
     value_put_nil(&rules);
-    return !is_in_force;
+}
+
+/* Lists the rules in force that choose the stores of some keys. */
+static void list_placing_rules(const struct pd_rules *table, struct value *list)
+{
+    for (size_t i = 0; table != NULL && i < table->count; i++) {
+        const struct pd_rule *rule = &table->items[i];
+        if (rule->answers[PD_AS_VOTER].len > 0 && rule->answers[PD_AS_LEARNER].len > 0)
+            value_put_bytes(value_add(list), value_get_bytes(rule->fields, "name", BYTES("")));
+    }
 }
 
 /* Lists in hex the keys of a namespace at which other hard rules begin to hold. */
@@ -85,7 +95,7 @@ static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
     value_set_text(ret, "state", archive->state);
     value_set_number(ret, "reported_ms", (double)archive->reported_ms);
     value_set_bool(ret, "can_register", pd_version(n->pd) >= PD_VERSION_REPOSITORIES);
-    value_set_bool(ret, "retains_rules", retains_rules(n));
+    list_placing_rules(pd_rules_in_force(n->pd), value_set_list(ret, "placing_rules"));
     value_set_text(ret, "event_classes", pd_get_event_classes(n->pd));
     storage_namespaces(n->store, add_settings,
                        &(struct settings){ n->pd, value_set_list(ret, "namespaces") });
@@ -216,6 +226,8 @@ NODE_CLUSTER_COMMAND(backup_status)
     if (value_get(arguments, "bounds_in") != NULL)
         return describe_bounds(n, (uint32_t)value_get_u64(arguments, "bounds_in", 0),
                                value_set_list(ret, "bounds"), e);
+    if (value_get_bool(arguments, "with_rules", false))
+        describe_rules(n, ret);
     if (with_cluster)
         return describe_cluster(n, ret, e);
     describe_stores_near_limit(n, ret);

@@ -129,6 +129,10 @@ void node_store_barrier(struct node *n, const struct value *arguments,
     struct value *result = value_new(VALUE_MAP);
     value_set_u64(result, "stop", is_saved ? stop : 0);
     value_set_number(result, "pending", (double)n->hooks->pending_writes(n));
+    const struct pd_metadata *known = node_pd_client_metadata(n->pd_client);
+    struct value *locked = value_set_list(result, "locked");
+    for (size_t i = 0; i < known->locked_count; i++)
+        value_put_number(value_add(locked), known->locked[i]);
     value_set_u64(result, "stamp", region_hlc_certain(n->regions));
     answer(request, ERR_OK, result);
 }

@@ -18,7 +18,8 @@ node_command_start node_store_procedures;
 node_command_start node_store_top;
 /* store.confirm_drop { namespace_id }: ERR_SERVER_IS_BUSY until the store has saved the drop (drop/drop.h). */
 node_command_start node_store_confirm_drop;
-/* store.barrier: the stop of writes that the store has saved, its pending eventual writes, and its clock. */
+/* store.barrier: the stop of writes that the store has saved, its pending eventual writes, its clock, and the
+ * namespaces that it has closed for a restore. */
 node_command_start node_store_barrier;
 /* store.set: runs as a command for the leader of region 1, so that it is repeated under the next leader. That is safe,
  * because it is idempotent. It is needed, because the flags of an earlier command often move this leadership. */

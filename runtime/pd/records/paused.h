@@ -21,7 +21,7 @@ enum {
 
 #define PD_WRITES_ARE_STOPPED                                                                      \
     "this cluster's writes are stopped for a switchover: nothing was done; write to the cluster "  \
-    "that takes over, or if none does, run flotilla backup resume-writes"
+    "that takes over, or if none does, run flotilla backup resume-writes --not-promoted"
 
 struct pd_paused {
     uint64_t version;   /* a stamp, which grows with each change; 0: there was none */

@@ -133,6 +133,9 @@ local function check_complete(s, given, stop_ms, gap)
   elseif stop_ms and absent then
     cli.fail(cli.NO, 'the standby lacks the namespace "%s". Let `flotilla restore --follow` load a backup that has it, or leave out '
       .. '--stopped-at to do without it', absent)
+  elseif absent and not missing and not given['as-is'] then
+    cli.fail(cli.NO, 'the standby lacks "%s", which was being restored during its backup. Let `flotilla restore --follow` load a later '
+      .. 'backup, or give --as-is to do without it', absent)
   elseif missing then
     cli.fail(given['as-is'] and cli.OK or cli.NO, '"%s" was dropped in the standby%s', missing,
       given['as-is'] and '' or '. Let `flotilla restore --follow` load it again, or give --as-is to do without it')

@@ -32,7 +32,9 @@ local function merge_own_params(s, latest)
   for name, value in pairs(own.params) do
     if native.to_json { value } ~= native.to_json { (taken or {})[name] } then saved.params[name] = value end
   end
-  head.policy = native.to_json { files = saved.is_pushed and saved.files or nil, params = saved.params }
+  head.policy = native.to_json {
+    files = saved.is_pushed and saved.files or nil, params = saved.params, lacking_rules = policy.revision_of(head).lacking_rules,
+  }
   return head, true
 end
 
@@ -42,7 +44,7 @@ end
 ---@param targets repository.Target[]
 ---@return restore.Plan
 function rules.plan(s, latest, targets)
-  local options = { without_users = true, ignore_rules = s.given['ignore-rules'] ~= nil }
+  local options = { without_users = true, ignore_rules = s.given['ignore-rules'] ~= nil, is_unread = latest.stamp == '0' }
   if options.ignore_rules then return { options = options } end
   local namespaces, exists = { { name = 'default', mode = 'strong', id = replica.DEFAULT_ID } }, {}
   for _, own in ipairs(cli.call 'namespace.list') do exists[own.id] = true end
