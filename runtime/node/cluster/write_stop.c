@@ -110,6 +110,14 @@ static bool has_key(const struct node *n, const struct command *c)
            c->kind != COMMAND_HISTORY && !passes(n, c);
 }
 
+/* No rule covers a dropped namespace, so its regions may have any store once they are purged (drop/purge.h). A row must
+ * not follow, such as a pending eventual write that a restart has brought back. Its sender soon knows of the drop. */
+static bool follows_drop(const struct node *n, const struct command *c)
+{
+    return node_pd_client_is_dropped(n->pd_client, c->namespace_id) &&
+           (c->kind == COMMAND_EVENTUAL || has_key(n, c));
+}
+
 static err_t check_write(void *node, struct region_write *w)
 {
     bool is_stopped = node_write_stop_check(node, NULL) != ERR_OK;
@@ -119,6 +127,8 @@ static err_t check_write(void *node, struct region_write *w)
         if (pd_admissions_check(admissions_of(node), c->namespace_id, NULL) != ERR_OK &&
             has_key(node, c))
             return node_write_stop_check_namespace(node, c->namespace_id, w);
+        if (admissions_of(node)->newest != 0 && follows_drop(node, c))
+            return err_set(&w->error, ERR_SERVER_IS_BUSY, "the namespace is being dropped");
     }
     return ERR_OK;
 }

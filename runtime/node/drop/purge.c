@@ -28,7 +28,7 @@ struct purge_range {
     uint64_t region;
     struct buf start, end; /* encoded keys; `start` advances */
     bool leads;
-    bool is_requested; /* a follower has rows in it */
+    bool is_requested; /* it is cleared even if this store has no row in it */
     uint64_t check;    /* the number of the check that it belongs to; 0: none */
 };
 
@@ -354,7 +354,9 @@ bool node_purge_confirm(struct node_purge *p, uint64_t region)
     *c = (struct purge_check){
         .number = p->last_check, .region = region, .version = info.version, .dropped = dropped
     };
-    add_ranges(&(struct walk){ p, m->namespaces, m->namespaces + m->namespace_count, .check = c },
+    /* The check clears even if it sees no row, because the log may have rows that are not applied yet. */
+    add_ranges(&(struct walk){ p, m->namespaces, m->namespaces + m->namespace_count,
+                               .is_requested = true, .check = c },
                &info);
     if (was_idle)
         next_batch(p, /* goes_on */ true);

@@ -174,6 +174,40 @@ TEST(store_that_is_cut_off_keeps_the_name_taken_and_loses_its_pending_writes)
     sim_cluster_free(c);
 }
 
+/* No rule covers a dropped namespace, so its region gets a replica on the store that was forbidden. A restart then makes
+ * the writes in the journal pending again. */
+TEST(pending_writes_of_a_dropped_namespace_reach_no_forbidden_store)
+{
+    static const char rule[] =
+        "return { scope = { namespace = '*' }, except = { namespace = 'default' },"
+        " voters = 2, may_hold = function(store) return store.id ~= 3 end }";
+    struct sim_cluster *c = sim_cluster_new(&(struct sim_cluster_config){
+        .seed = 1, .nodes = NODES, .clients = NODES, .scripts = true });
+    struct err e = { 0 };
+    for (unsigned node = 0; node < NODES; node++) {
+        strcpy(sim_cluster_node_config(c, node)->policy.lua_dir, "/policy");
+        CHECK_OK(sim_cluster_write_file(c, node, "/policy/rules/r.lua", BYTES(rule), &e), e);
+    }
+    start_nodes(c, "eventual");
+    sim_cluster_run(c, 15 * SECOND);
+    CHECK_EQ(put(c, 0, "k", "a secret"), ERR_OK);
+    drop(c);
+    sim_cluster_run(c, 5 * SECOND);
+    struct region_info info;
+    uint8_t key[4];
+    store_u32_be(key, NS);
+    CHECK_EQ(region_info_at(node_regions(sim_cluster_node(c, 2)), bytes_from(key, 4), &info),
+             ERR_OK);
+    for (int restarts = 0; restarts < 2; restarts++) { /* at first it may be the leader */
+        sim_cluster_crash(c, 0, SIM_CRASH_LOSE, 0);
+        sim_cluster_run(c, 5 * SECOND);
+    }
+    check_nothing_pending(c);
+    CHECK(sim_disk_contains(sim_cluster_disk(c, 1), BYTES("a secret")));
+    CHECK(!sim_disk_contains(sim_cluster_disk(c, 2), BYTES("a secret")));
+    sim_cluster_free(c);
+}
+
 TEST(dropped_namespace_gives_up_its_number_of_replicas)
 {
     struct sim_cluster *c = start_mode(1, NODES, /* pending_max */ 0, "strong");
