@@ -1,5 +1,6 @@
 -- flotilla: lib/flaws.lua
 -- Finds the flaws of rules that show without a cluster. runtime/script/policy/flaws.h says what becomes of them.
+local members = require 'lib.rules.members'
 local mistakes = require 'lib.rules.mistakes'
 local values_of = require 'lib.values'
 
@@ -42,6 +43,8 @@ end
 return function(rules, text_of, protect)
   local labels, probes_each = {}, math.max(1, math.floor(PROBES_MAX / #rules)) -- labels: by file
   for _, rule in ipairs(rules) do
+    local why, field = members.odd_name(rule)
+    if rule.given.may_hold and field == 'scope' then return ('%s: %s'):format(rule.where 'scope', why) end -- it would protect nothing
     labels[rule.file] = labels[rule.file] or likely_labels(probes_each > 1 and text_of(rule.file) or '')
     for i = 1, math.min(#labels[rule.file], probes_each) do probe(rule, labels[rule.file][i], protect) end
     if mistakes.odd_answer(rule) then return mistakes.odd_answer(rule) end

@@ -19,10 +19,10 @@ holds() {
     run 1 grep '"holds": false' <<<"$out"
 }
 
-case_of 'a Lua pattern gets a warning'
+case_of 'a Lua pattern is refused'
 rules 'tenant%-.*'
-run 0 "$f" policy check "$tmp/policy"
-says 'rules/tenants.lua:1: no namespace has "%" in its name: a pattern is a glob'
+run 1 "$f" policy check "$tmp/policy"
+errs 'rules/tenants.lua:1: no namespace has "%" in its name: a pattern is a glob'
 
 case_of 'a family may have no member yet'
 rules 'tenant-*'
