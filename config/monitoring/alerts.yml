@@ -196,8 +196,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A change of lua_dir or of a config would loosen a hard rule, so the earlier rules stay in force."
-          help: "`flotilla policy rules` names the rule. Put it back, or give it up with `flotilla policy adopt --loosen-rules`."
+          summary: "A change of lua_dir, of a config or of labels would loosen a hard rule, so it is not in force."
+          help: "`flotilla policy rules` names the rule. Put it or the label back, or consent with `flotilla policy adopt --loosen-rules`."
       - alert: FlotillaPolicyFlawed
         expr: max by (job, cluster, cluster_id) (flotilla_pd_policy_flawed * on (job, cluster, instance) group_left (cluster_id) flotilla:node) > 0
         for: 5m

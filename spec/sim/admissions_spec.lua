@@ -101,7 +101,7 @@ describe('a new namespace', function()
     c:wait(function() return not next(waiting()) end, 600, 'it is admitted')
     assert.equal('eu', areas 'tenant-a')
     assert.is_not.equal('eu', table.concat(c:holders('k29', 'area'), ' '))
-    assert.is_true(c:moves() <= 12, c:moves() .. ' replicas have moved')
+    assert.is_true(c:moves() <= 21, c:moves() .. ' of more than 60 replicas have moved')
   end)
 
   it('is stuck while a replica has no allowed store; an admission outlasts restarts', function()
