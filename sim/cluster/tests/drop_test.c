@@ -174,8 +174,8 @@ TEST(store_that_is_cut_off_keeps_the_name_taken_and_loses_its_pending_writes)
     sim_cluster_free(c);
 }
 
-/* No rule covers a dropped namespace, so its region gets a replica on the store that was forbidden. A restart then makes
- * the writes in the journal pending again. */
+/* No rule covers a dropped namespace, so its region gets a replica on the store that was forbidden. A restart then
+ * makes the writes in the journal pending again. */
 TEST(pending_writes_of_a_dropped_namespace_reach_no_forbidden_store)
 {
     static const char rule[] =
