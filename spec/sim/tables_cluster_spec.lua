@@ -84,7 +84,7 @@ local function audit(app)
   local items, read = app:call 'look'
   local rows, found, indexes, stages = {}, {}, {}, {}
   for _, item in ipairs(items) do
-    local first = keys.decode(item.key)
+    local first = keys.decode(keys.head(item.key, 1)) -- the spare key of an entry has other bytes after its parts
     if first == 'users' then
       rows[select(2, keys.decode(item.key))] = msgpack.unpack('\145' .. item.value)
     elseif first == '.tables' then
