@@ -9,7 +9,7 @@ for user in anna shop eve thief; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/
 export FLOTILLA_CERTS=$tmp/anna
 as() { "$f" --certs "$tmp/$1" "${@:2}"; }
 secret=$(od -An -N24 -tx1 /dev/urandom | tr -d ' \n')
-is_on() { grep -rqsaF "$secret" "$cluster_dir/$1"; }
+is_on() { grep -rqsaF "$secret" "$cluster_dir/$1" || return 1; } # a file may vanish meanwhile
 is_only_in_europe() { until_does is_on 2 && run 1 is_on 1; }
 is_unchanged() {
     run 0 "$f" namespace list -o raw && out=$(cut -f2 <<<"$out") && is default

@@ -12,7 +12,7 @@ clean_up() { stop follower; stop standby; stop writer; node_kill; }
 
 small="storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { interval_ms = 500, params = { repair = { replicas = 1 } } },"
 secret=$(od -An -N24 -tx1 /dev/urandom | tr -d ' \n')
-is_on() { grep -rqsaF "$secret" "$cluster_dir/$1"; }
+is_on() { grep -rqsaF "$secret" "$cluster_dir/$1" || return 1; } # a file may vanish meanwhile
 is_only_in_europe() { until_does is_on 2 && run 1 is_on 1; }
 # The journal is encrypted, so the size of a store's log shows whether it has got a large value.
 log_bytes() { find "$cluster_dir/$1" -type f -print0 | xargs -0 cat | tr -d '\0' | wc -c; }
