@@ -16,6 +16,7 @@ build = {
     flotilla = 'client/lua/flotilla.lua',
     flotilla_assertion = 'client/lua/flotilla_assertion.lua',
     ['flotilla.keys'] = 'lua/app/keys.lua',
+    ['flotilla.assertions'] = 'client/lua/flotilla/assertions.lua',
     ['flotilla.lease'] = 'client/lua/flotilla/lease.lua',
     ['flotilla.msgpack'] = 'client/lua/flotilla/msgpack.lua',
     ['flotilla.procedure'] = 'client/lua/flotilla/procedure.lua',

@@ -302,6 +302,7 @@ local handle_index = {
   watch = lazy('watch', 'open'), lease = lazy('lease', 'grant'), lock = lazy('lease', 'lock'), elect = lazy('lease', 'elect'),
   call = lazy('procedure', 'call'), ttl = lazy('txn', 'ttl'), expire = lazy('txn', 'expire'),
   snapshot = lazy('snapshot', 'snapshot'), history = lazy('snapshot', 'history'),
+  append_assertions = lazy('assertions', 'append'), find_assertions = lazy('assertions', 'find'),
 }
 local handle_meta = { __index = handle_index }
 
@@ -413,65 +414,6 @@ function handle_index:drop_namespace(name)
   local e = self.shared.error
   if lib.flotilla_namespace_drop(c_handle(self), text('name', name), e) ~= OK then return nil, error_from(e) end
   return true
-end
-
--- ---- Signed assertions ------------------------------------------------------------------------------------------
-
---- Submits signed records (a list of strings; flotilla_assertion.lua creates them). Returns a list
---- with one result for each record: { id, stamp, shard, duplicate }, or { error } if the record was
---- refused.
-function handle_index:append_assertions(records)
-  local e, n = self.shared.error, #records
-  local list, results = ffi.new('flotilla_bytes_t[?]', n), ffi.new('flotilla_appended_t[?]', n)
-  for i = 1, n do list[i - 1] = bytes('a record', records[i]) end
-  local rc = lib.flotilla_assertion_append(c_handle(self), self.ns, list, n, results, e)
-  keep_until_here(records)
-  if rc ~= OK then return nil, error_from(e) end
-  local ret = {}
-  for i = 1, n do
-    local r = results[i - 1]
-    ret[i] = r.code == OK
-      and { id = ffi.string(r.id, 33), stamp = r.stamp, shard = r.shard, duplicate = r.duplicate }
-      or { error = new_error(r.code, ffi.string(r.message), --[[ backoff_ms ]] 0) }
-    if r.fault ~= 0 then ret[i].error.fault = r.fault end
-  end
-  return ret
-end
-
-local QUERY = {
-  ids = true, subject = true, predicate = true, oldest_first = true, limit = true, from = true, after = true, partial = true,
-}
-
---- Finds assertions by `ids` (a list), or by `subject`, `predicate` or both. Returns a page: a list of { record, stamp, shard }
---- with the fields `more`, `next` (pass it as `after` to get the next page), `shards`, their number, and `missing`, a list of
---- shards that did not answer. These are an error unless `partial` is true.
-function handle_index:find_assertions(query)
-  local e, q, page = self.shared.error, ffi.new 'flotilla_assertion_filter_t', ffi.new 'flotilla_assertion_page_t'
-  query = options_of('find_assertions', query, QUERY, --[[ error level ]] 3)
-  -- for the C function, an empty subject or predicate would select all of them
-  if query.subject == '' then error('the subject is empty', 2) end
-  if query.predicate == '' then error('the predicate is empty', 2) end
-  local ids = table.concat(query.ids or {})
-  if #ids ~= 33 * #(query.ids or {}) then error('each id must be 33 bytes long', 2) end
-  local pointer = ffi.cast('const uint8_t *', ids)
-  if query.ids then q.ids, q.id_count = pointer, #query.ids end
-  q.subject, q.predicate = bytes('subject', query.subject or ''), bytes('predicate', query.predicate or '')
-  q.oldest_first, q.limit = query.oldest_first or false, u32('limit', query.limit)
-  q.from, q.after = u64('from', query.from or 0), bytes('after', query.after or '')
-  local rc = lib.flotilla_assertion_query(c_handle(self), self.ns, q, page, e)
-  keep_until_here(ids, query)
-  if rc ~= OK and not (query.partial and page.missing_count > 0) then
-    lib.flotilla_assertion_page_free(page)
-    return nil, error_from(e)
-  end
-  local ret = { more = page.more, next = string_of(page.next), shards = page.shards, missing = {} }
-  for i = 1, tonumber(page.count) do
-    local item = page.items[i - 1]
-    ret[i] = { record = string_of(item.record), stamp = item.stamp, shard = item.shard }
-  end
-  for i = 1, tonumber(page.missing_count) do ret.missing[i] = page.missing[i - 1] end
-  lib.flotilla_assertion_page_free(page)
-  return ret
 end
 
 -- ---- Keys -----------------------------------------------------------------------------------------------------
