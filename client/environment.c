@@ -33,6 +33,8 @@ int client_environment_complete(struct flotilla_options *o, struct client_enviro
     bool is_socket = o->endpoint != NULL && strncmp(o->endpoint, "unix:", 5) == 0 &&
                      strchr(o->endpoint, ',') == NULL;
     struct stat status;
+    if (o->node_names == NULL)
+        o->node_names = variable("FLOTILLA_NODE_NAMES");
     if (o->ca_file != NULL || dir == NULL || is_socket) {
         o->ca_file = o->ca_file != NULL && o->ca_file[0] != '\0' ? o->ca_file : NULL;
         return FLOTILLA_OK;
@@ -47,8 +49,6 @@ int client_environment_complete(struct flotilla_options *o, struct client_enviro
     /* Only a list that certainly does not exist is left out: an unreadable one must cause an error. */
     if (o->crl_file == NULL && (lstat(paths->crl, &status) == 0 || errno != ENOENT))
         o->crl_file = paths->crl;
-    if (o->node_names == NULL)
-        o->node_names = variable("FLOTILLA_NODE_NAMES");
     if (o->cert_file != NULL || o->key_file != NULL)
         return FLOTILLA_OK;
     if (o->user == NULL)

@@ -264,15 +264,15 @@ static bool server_is_node(const struct client_conn *c)
     return certificate != NULL && (t->X509_get_extension_flags(certificate) & EXFLAG_XKUSAGE) != 0;
 }
 
-/* Returns true if the option node_names allows the server's common name. Call this function after the handshake. */
-static bool server_has_node_name(const struct client_conn *c)
+/* Returns true if this field of the server's subject matches a list of names. Call this function after the handshake. */
+static bool server_matches(const struct client_conn *c, int field, const char *names)
 {
     const struct client_tls *t = c->f->tls;
     char name[256]; /* a text that fills it may be cut off */
     X509_NAME *subject = t->X509_get_subject_name(t->SSL_get0_peer_certificate(c->tls->ssl));
-    int len = t->X509_NAME_get_text_by_NID(subject, NID_commonName, name, sizeof name);
+    int len = t->X509_NAME_get_text_by_NID(subject, field, name, sizeof name);
     bool is_whole = len > 0 && len < (int)sizeof name - 1 && strlen(name) == (size_t)len;
-    return t->node_names == NULL || (is_whole && name_list_matches(t->node_names, name));
+    return is_whole && name_list_matches(names, name);
 }
 
 bool client_tls_is_in_handshake(const struct client_conn *c)
@@ -351,7 +351,16 @@ static ssize_t finish_handshake(struct client_conn *c)
         errno = EPROTO;
         return -1;
     }
-    if (!server_has_node_name(c)) {
+    /* other tools give serverAuth to the certificates of users too */
+    if (t->node_names == NULL && !server_matches(c, NID_organizationName, "Flotilla")) {
+        snprintf(s->why, sizeof s->why,
+                 "the server's certificate is not accepted, because another tool made it, perhaps "
+                 "for a user: set FLOTILLA_NODE_NAMES, or the option node_names, to the nodes' "
+                 "tls.node_names");
+        errno = EPROTO;
+        return -1;
+    }
+    if (t->node_names != NULL && !server_matches(c, NID_commonName, t->node_names)) {
         snprintf(
             s->why, sizeof s->why,
             "the server's certificate is not accepted, because its name is not one of the node names \"%s\"",

@@ -40,7 +40,7 @@ type Config struct {
 	// CRLFile has revocation lists. A node whose certificate is on them is not used.
 	CRLFile string
 	// NodeNames are the common names that certificates of nodes may have, with * for any characters.
-	// If there are none, every certificate for servers from the authority is accepted.
+	// The default is FLOTILLA_NODE_NAMES. Without any, only certificates that Flotilla made are accepted.
 	NodeNames []string
 	// TLS is for certificates that are not in files. It turns TLS on, and needs RootCAs or CAFile. The
 	// client verifies nodes by their authority and NodeNames, not by their host names.
@@ -55,7 +55,7 @@ type Config struct {
 // ConfigFromEnv returns the configuration that the command line takes from the environment:
 // FLOTILLA_ENDPOINT, FLOTILLA_CERTS, FLOTILLA_NODE_NAMES, FLOTILLA_USER and FLOTILLA_PASSWORD.
 func ConfigFromEnv() Config {
-	cfg := Config{Endpoints: listFromEnv("FLOTILLA_ENDPOINT")}
+	cfg := Config{Endpoints: listFromEnv("FLOTILLA_ENDPOINT"), NodeNames: listFromEnv("FLOTILLA_NODE_NAMES")}
 	cfg.loginFromEnv()
 	if dir := os.Getenv("FLOTILLA_CERTS"); dir != "" {
 		cfg.filesFrom(dir)
@@ -67,11 +67,8 @@ func listFromEnv(name string) []string {
 	return strings.FieldsFunc(os.Getenv(name), func(r rune) bool { return r == ',' })
 }
 
-// loginFromEnv fills in NodeNames, and the User and Password unless there is a certificate.
+// loginFromEnv fills in the User, unless there is a certificate, and the Password.
 func (cfg *Config) loginFromEnv() {
-	if len(cfg.NodeNames) == 0 {
-		cfg.NodeNames = listFromEnv("FLOTILLA_NODE_NAMES")
-	}
 	if cfg.CertFile+cfg.KeyFile+cfg.User == "" {
 		cfg.User = os.Getenv("FLOTILLA_USER")
 	}
@@ -99,6 +96,9 @@ func (cfg *Config) complete() ([]byte, error) {
 	endpoints := cfg.Endpoints
 	if len(endpoints) == 0 {
 		endpoints = []string{defaultEndpoint}
+	}
+	if len(cfg.NodeNames) == 0 {
+		cfg.NodeNames = listFromEnv("FLOTILLA_NODE_NAMES")
 	}
 	isSocket := len(endpoints) == 1 && strings.HasPrefix(endpoints[0], "unix:")
 	if dir := os.Getenv("FLOTILLA_CERTS"); dir != "" && cfg.CAFile == "" && cfg.TLS == nil && !cfg.NoTLS && !isSocket {

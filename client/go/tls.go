@@ -119,5 +119,9 @@ func verifyNode(sent []*x509.Certificate, roots *x509.CertPool, revoked []*x509.
 	if len(names) > 0 {
 		return fmt.Errorf("its name %q is not among the NodeNames", leaf.Subject.CommonName)
 	}
+	// Other tools give serverAuth to the certificates of users too.
+	if organizations := leaf.Subject.Organization; len(organizations) == 0 || organizations[0] != "Flotilla" {
+		return errors.New("another tool made it, perhaps for a user: set NodeNames or FLOTILLA_NODE_NAMES to the nodes' tls.node_names")
+	}
 	return nil
 }

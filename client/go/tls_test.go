@@ -49,6 +49,7 @@ func TestVerifyNode(t *testing.T) {
 		return verifyNode([]*x509.Certificate{cert}, roots, revoked, []string{"gate.1", " db*"})
 	}
 	must(t, verify(issue("db1", ca, x509.ExtKeyUsageServerAuth)))
+	fails(t, verifyNode([]*x509.Certificate{stolen}, roots, nil, nil), "set NodeNames")
 	fails(t, verify(stolen), "revoked")
 	fails(t, verify(issue("db3", ca)), "serverAuth")
 	fails(t, verify(issue("gatex1", ca, x509.ExtKeyUsageServerAuth)), "NodeNames")

@@ -59,6 +59,9 @@ run 0 "$f" cert user "$tmp/other_ca" "$tmp/stranger"
 mkdir "$tmp/no_usage"
 run 0 openssl req -x509 -config /dev/null -newkey ed25519 -nodes -subj /CN=no_usage -CA "$tmp/ca/ca.crt" -CAkey "$tmp/ca/ca.key" \
     -keyout "$tmp/no_usage/user.key" -out "$tmp/no_usage/user.crt"
+mkdir "$tmp/other_tool"
+run 0 openssl req -x509 -config /dev/null -newkey ed25519 -nodes -subj /CN=other_tool -CA "$tmp/ca/ca.crt" -CAkey "$tmp/ca/ca.key" \
+    -addext extendedKeyUsage=serverAuth -keyout "$tmp/other_tool/user.key" -out "$tmp/other_tool/user.crt"
 printf '[ca]\ndefault_ca = ours\n[ours]\ndatabase = %s/index\ndefault_md = sha256\ndefault_crl_days = 30\n' "$tmp" >"$tmp/ca.cnf"
 : >"$tmp/index"
 openssl_ca=(openssl ca -config "$tmp/ca.cnf" -keyfile "$tmp/ca/ca.key" -cert "$tmp/ca/ca.crt")

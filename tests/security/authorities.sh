@@ -5,6 +5,7 @@
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 
+export FLOTILLA_NODE_NAMES='*'
 authority='basicConstraints=critical,CA:TRUE keyUsage=keyCertSign,cRLSign'
 both=extendedKeyUsage=serverAuth,clientAuth
 
@@ -166,6 +167,10 @@ case_of 'a client with node names'
 FLOTILLA_NODE_NAMES='db*' run 0 as anna status
 FLOTILLA_NODE_NAMES=db2 run 4 as anna status
 errs 'not one of the node names "db2"'
+
+case_of "a client without them takes no certificate of another tool for a node's"
+FLOTILLA_NODE_NAMES='' run 4 as anna status
+errs 'set FLOTILLA_NODE_NAMES'
 
 case_of "a removed user's certificate stays dead with any authority"
 run 0 as anna user remove shop

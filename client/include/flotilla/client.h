@@ -212,7 +212,8 @@ struct flotilla_options {
      * missing or damaged, no connection is made. NULL: no lists. */
     const char *crl_file;
     /* For TLS: the common names in the certificates of nodes, as in their option tls.node_names: separated by commas,
-     * with * for any characters. A server with another name is refused. NULL: every certificate for servers counts. */
+     * with * for any characters. A server with another name is refused. NULL: $FLOTILLA_NODE_NAMES; without that, only
+     * certificates that Flotilla has made count. */
     const char *node_names;
     /* The zone in which this client runs, as in the label `zone` of stores: at most 63 bytes. Policies can then place
      * leaders near it. NULL: its requests count for the zone of the node that receives them. */

@@ -21,7 +21,7 @@ export interface ConnectOptions {
   keyFile?: string | undefined;
   /** A list of revoked certificates. */
   crlFile?: string | undefined;
-  /** The common names that a node's certificate may have, in which `*` stands for any text. Default: all. */
+  /** The common names of nodes, with `*` for any text. Required if a tool other than Flotilla made their certificates. */
   nodeNames?: readonly string[] | undefined;
   /** Logs in as this user. It needs `password` and `caFile`. */
   user?: string | undefined;

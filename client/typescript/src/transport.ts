@@ -97,7 +97,11 @@ export class Transport {
   #checkNode(certificate: tls.PeerCertificate): Error | undefined {
     if (!certificate.ext_key_usage?.includes(SERVER_AUTH))
       return new Error('it is not the certificate of a node, which has the extended key usage serverAuth');
-    const name: unknown = (certificate.subject as Partial<tls.Certificate> | undefined)?.CN;
+    const subject = certificate.subject as Partial<tls.Certificate> | undefined;
+    const name: unknown = subject?.CN;
+    // Other tools give serverAuth to the certificates of users too.
+    if (!this.#nodeNames && subject?.O !== 'Flotilla')
+      return new Error('another tool made it, perhaps for a user: set nodeNames or FLOTILLA_NODE_NAMES');
     if (this.#nodeNames && !this.#nodeNames.some((pattern) => typeof name === 'string' && pattern.test(name)))
       return new Error(`its name "${String(name)}" is not one of nodeNames`);
     if (this.#listError) return this.#listError;

@@ -275,12 +275,14 @@ test('a certificate is refused unless it is that of a node of this cluster', asy
   (await connect({ ...admin, nodeNames: ['x', '*'], crlFile: `${SCRATCH}/two.crl` })).close();
   (await connect({ ...admin, crlFile: `${SCRATCH}/old.crl` })).close();
 
-  const { certFile, keyFile } = certificateOf('no_usage');
-  const server = createServer({ cert: readFileSync(certFile), key: readFileSync(keyFile) });
-  t.after(() => server.close());
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const endpoints = `127.0.0.1:${(server.address() as net.AddressInfo).port}`;
-  await assert.rejects(connect({ ...admin, endpoints }), denied(/serverAuth/));
+  for (const [name, message] of Object.entries({ no_usage: /serverAuth/, other_tool: /set nodeNames/ })) {
+    const { certFile, keyFile } = certificateOf(name);
+    const server = createServer({ cert: readFileSync(certFile), key: readFileSync(keyFile) });
+    t.after(() => server.close());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const endpoints = `127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+    await assert.rejects(connect({ ...admin, endpoints }), denied(message));
+  }
 });
 
 test('a user logs in with a password', async (t) => {
