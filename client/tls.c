@@ -264,7 +264,7 @@ static bool server_is_node(const struct client_conn *c)
     return certificate != NULL && (t->X509_get_extension_flags(certificate) & EXFLAG_XKUSAGE) != 0;
 }
 
-/* Returns true if this field of the server's subject matches a list of names. Call this function after the handshake. */
+/* Returns true if this field of the server's subject matches a list of names. Call it after the handshake. */
 static bool server_matches(const struct client_conn *c, int field, const char *names)
 {
     const struct client_tls *t = c->f->tls;
