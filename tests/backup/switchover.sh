@@ -166,7 +166,8 @@ until_does "$f" kv get -n shop brief
 run 3 "$f" kv put k v && errs "$STOPPED"
 
 case_of 'a restore is refused before it begins'
-run 1 "$f" restore "$repo" --namespace carts --as carts-old && errs 'nothing was restored' && errs 'resume-writes --not-promoted'
+until_does "$f" backup create "$tmp/stopped"
+run 1 "$f" restore "$tmp/stopped" --namespace carts --as carts-old && errs 'nothing was restored' && errs 'resume-writes --not-promoted'
 [[ $err != *'not finished'* ]] || failed "it has begun: $err"
 
 case_of 'to resume needs a confirmation, and then time catches up'
