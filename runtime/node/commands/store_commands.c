@@ -127,12 +127,12 @@ void node_store_barrier(struct node *n, const struct value *arguments,
         pd_is_leader(n->pd) && pd_paused_get(n->pd, PD_PAUSED_WRITES).still_at != stop;
     bool is_saved = node_pd_client_has_saved(n->pd_client, stop != 0 && !is_outdated);
     struct value *result = value_new(VALUE_MAP);
-    value_set_u64(result, "stop", is_saved ? stop : 0);
-    value_set_number(result, "pending", (double)n->hooks->pending_writes(n));
     const struct pd_metadata *known = node_pd_client_metadata(n->pd_client);
     struct value *locked = value_set_list(result, "locked");
     for (size_t i = 0; i < known->locked_count; i++)
         value_put_number(value_add(locked), known->locked[i]);
+    value_set_u64(result, "stop", is_saved ? stop : 0);
+    value_set_number(result, "pending", (double)n->hooks->pending_writes(n));
     value_set_u64(result, "stamp", region_hlc_certain(n->regions));
     answer(request, ERR_OK, result);
 }
