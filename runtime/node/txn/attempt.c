@@ -26,9 +26,9 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/hlc.h"
-#include "base/keys.h"
 #include "base/must.h"
 #include "cluster/routes.h"
+#include "entries.h"
 #include "env/marks.h"
 #include "finish.h"
 #include "range.h"
@@ -520,58 +520,15 @@ static uint32_t move_primary_first(struct txn_op *ops, uint32_t count, struct by
     return moved;
 }
 
-/* Returns the first part of a key, ('TABLE.INDEX'), if it is an index entry (lua/app/tables.lua); else nothing. Such a
- * key has values of its row, which a hard rule may keep from the stores of other keys. So no other lock names it. */
-static struct bytes index_of(struct bytes key)
+/* Returns the user key at which the region of an entry begins or ends; empty: none is known in the namespace. */
+static struct bytes boundary_of(const struct attempt *a, struct bytes key, bool is_end)
 {
-    const uint8_t *end = key.len > 2 && key.data[0] == 0xb0 ? memchr(key.data, 0, key.len) : NULL;
-    size_t len = end != NULL ? (size_t)(end - key.data) + 2 : 0;
-    bool is_entry = len > 4 && len < key.len && end[1] == 1 && key.data[1] != '.' &&
-                    memchr(key.data, '.', len) != NULL &&
-                    bytes_compare(bytes_from(end + 2, key.len - len), BYTES("\xff")) <= 0;
-    return bytes_from(key.data, is_entry ? len : 0);
-}
-
-bool txn_make_stand_in(struct bytes home, struct bytes region_start, uint64_t number,
-                       struct buf *ret)
-{
-    struct bytes index = index_of(home);
-    uint8_t tail[1 + sizeof number] = { 0 };
-    if (index.len == 0)
-        return false;
-    store_u64(tail + 1, number);
-    must_append(ret, bytes_compare(region_start, index) > 0 ? region_start : index);
-    must_append(ret, bytes_from(tail, sizeof tail));
-    return ret->len <= KEYS_LEN_MAX && bytes_compare(buf_bytes(ret), home) < 0;
-}
-
-/* Returns the user key of a region's boundary if that lies within the index; else nothing. */
-static struct bytes boundary_within(struct bytes boundary, uint32_t ns, struct bytes index)
-{
-    uint32_t id;
-    bool is_within = take_u32_be(&boundary, &id) && id == ns && bytes_starts_with(boundary, index);
-    return is_within ? boundary : BYTES("");
-}
-
-/* Lists the first or the last key of a range. An index entry is replaced by a bound of its index or of its region. */
-static void put_bound(struct attempt *a, struct bytes key, bool is_last)
-{
-    struct bytes index = index_of(key), boundary = { 0 };
     struct kv_route route;
-    uint8_t bound[KEYS_LEN_MAX];
-    if (index.len > 0 && node_routes_find_row(a->commit->txn->node, a->send.ns, key, &route))
-        boundary = boundary_within(is_last ? route.end : route.start, a->send.ns, index);
-    if (index.len == 0 || !is_last) {
-        txn_put_key(&a->ranges, index.len == 0 ? key : boundary.len > 0 ? boundary : index);
-    } else if (boundary.len == 0) {
-        memcpy(bound, index.data, index.len);
-        bound[index.len] = UINT8_MAX;
-        txn_put_key(&a->ranges, bytes_from(bound, index.len + 1));
-    } else { /* if possible below the next region, which may be out of reach */
-        struct bytes below = keys_before(boundary, bound);
-        below.len = below.len < boundary.len ? below.len : boundary.len;
-        txn_put_key(&a->ranges, bytes_compare(below, key) >= 0 ? below : boundary);
-    }
+    uint32_t ns;
+    if (!txn_is_entry(key) || !node_routes_find_row(a->commit->txn->node, a->send.ns, key, &route))
+        return BYTES("");
+    struct bytes boundary = is_end ? route.end : route.start;
+    return take_u32_be(&boundary, &ns) && ns == a->send.ns ? boundary : BYTES("");
 }
 
 /* Lists a range for the keys of each region. The last one that has room takes all the rest. */
@@ -581,17 +538,20 @@ static void list_ranges(struct attempt *a)
                         *end = a->written.ops + a->written.count;
     uint32_t ns = a->send.ns;
     struct kv_route route;
+    uint8_t room[KEYS_LEN_MAX];
     txn_put_key(&a->ranges, BYTES(""));
     while (op < end) {
         bool is_last = a->ranges.len + 2 * KEYS_LEN_MAX > txn_limits_default.part.listed_bytes ||
                        !node_routes_find_row(a->commit->txn->node, ns, op->key, &route) ||
                        route.end.len == 0;
-        const struct txn_op *first = op;
+        struct bytes first = op->key;
         do
             op++;
         while (op < end && (is_last || storage_key_compare(ns, op->key, route.end) < 0));
-        put_bound(a, first->key, /* is_last */ false);
-        put_bound(a, op[-1].key, /* is_last */ true);
+        txn_put_key(&a->ranges, txn_first_listed(first, boundary_of(a, first, /* is_end */ false)));
+        struct bytes last = op[-1].key;
+        txn_put_key(&a->ranges,
+                    txn_last_listed(last, boundary_of(a, last, /* is_end */ true), room));
     }
 }
 
@@ -609,7 +569,7 @@ static void pinned(struct txn_send *s, err_t rc)
         if (op->write == 0)
             continue;
         txn_put_key(&a->keys, op->key);
-        has_entries |= index_of(op->key).len > 0 && !bytes_equal(op->key, a->lock.primary);
+        has_entries |= txn_is_entry(op->key) && !bytes_equal(op->key, a->lock.primary);
     }
     if (has_parts(a) && txn_part_count(t, written->ops, written->count) < written->count)
         a->commit->primary_ops = move_primary_first(written->ops, written->count, a->lock.primary);

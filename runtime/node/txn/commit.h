@@ -4,6 +4,7 @@
  *   anything else --------------> attempt.c -------+--> the response; after a lock, a pause and the next try */
 #pragma once
 
+#include "entries.h"
 #include "request.h"
 #include "txn/draft.h"
 #include "txn_int.h"
@@ -38,10 +39,6 @@ struct txn_call {
 };
 void txn_commit_call(struct node_txn *t, struct txn_call *call, uint32_t retention_s);
 void txn_call_checked(struct txn_call *call, bool holds);
-/* All locks name the primary. So if the home is an index entry, this makes a key of its region that has none of its
- * values. `number` tells calls apart. False: the home needs none. Cluster version 8. */
-MUST_USE bool txn_make_stand_in(struct bytes home, struct bytes region_start, uint64_t number,
-                                struct buf *ret);
 
 struct txn_commit {
     struct node_txn *txn;
