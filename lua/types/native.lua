@@ -103,6 +103,11 @@ native.nils = nil ---@type table<table, any>  the last key at which an argument,
 ---@return string
 function native.quote(text) end
 
+--- Returns a message with (hidden) in place of the data that this call has quoted.
+---@param message string
+---@return string
+function native.hide(message) end
+
 --- Returns the results of a procedure. Ends the call of a strict app if they are a refusal without a reason.
 ---@param ... any
 ---@return any ...

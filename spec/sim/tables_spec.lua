@@ -362,13 +362,41 @@ describe('a change of tables', function()
     assert.equal(298, count(app, 'users.by_city'))
   end)
 
+  for how, change in pairs {
+    removes = function(app) app:push { ['tables.lua'] = app.files['tables.lua']:gsub('by_email = %b{}', '') } end,
+    sweeps = function(app) app:call('.tables', 'rebuild', 'users', 'by_email') end,
+  } do
+    it(('keeps values beside the entries of their tenant while it %s an index'):format(how), function()
+      local app, on = open(declare("key = { 'city', 'id' }, fields = { city = 'string', id = 'integer', email = 'string' }",
+        "by_email = { 'city', 'email' }"))
+      fill(on, 900, function(id) return { city = 'c' .. id % 2, id = id, email = 'secret' .. id } end)
+      for _, city in ipairs { 'c0', 'c1' } do app:put(keys.encode('users.by_email', city, 'secret', city, 0), keys.encode(city, 0)) end
+      change(app)
+      local bookmarks = 0
+      for _ = 1, 30 do
+        app:run(0.001)
+        for key, value in pairs(app:keys '') do
+          local head = keys.head(key, 1)
+          if value:find 'secret' and head ~= keys.encode 'users' then
+            assert.equal(keys.encode('users.by_email') .. keys.head(value, 1) .. '\0', key)
+            bookmarks = bookmarks + 1
+          end
+        end
+        assert.equal(how == 'sweeps' and 450 or nil, how == 'sweeps' and on('users.by_email', 'count', { 'c1' }) or nil)
+      end
+      app:run(1)
+      assert.is_true(bookmarks > 2 and bookmarks < 15, bookmarks)
+      assert.equal(how == 'sweeps' and 900 or 0, count(app, 'users.by_email'))
+    end)
+  end
+
   it('stops a unique index over duplicates, and names them', function()
     local app, on = open(declare(USERS))
     fill(on, 20, function(id) return { id = id, email = 'e' .. id % 10 } end)
     app:push { ['tables.lua'] = declare(USERS, BY_EMAIL) }
     fails('the index users.by_email has stopped', app.run, app, 1)
     local row = app:call('.table_report', 'status').indexes[1]
-    assert.same({ 'stopped', "the rows ('users', 1) and ('users', 11) have the same email: ('e1')" }, { row.stage, row.problems[1] })
+    assert.same({ 'stopped', "the rows ('users', 1) and ('users', 11) have the same email" }, { row.stage, row.problems[1] })
     fails('is not ready', on, 'users.by_email', 'get', 'e1')
     assert.equal(10, #faults(app))
     on('users', 'update', 11, { age = 5 })

@@ -15,6 +15,7 @@ local STEP_KEYS, FIRST_STEP_KEYS = 250, 16
 ---@field prefix? string
 ---@field from? string      where the next step begins; nil: only `done` is left
 ---@field to? string
+---@field head? string      of the key that it has reached, if a bookmark has the rest (bookmark.lua)
 ---@field turns_at? integer after so many keys it goes down from `to`, and so follows no writer that appends keys
 ---@field step integer      keys of one step, at most
 ---@field size integer      keys that the next step reads

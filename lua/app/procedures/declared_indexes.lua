@@ -5,14 +5,11 @@ local schema = require 'flotilla.tables.schema'
 
 return {
   read_only = true,
-  ---@return table[]  a tenant is the first field of a table's key
+  ---@return table[]
   run = function()
     local indexes = {}
     for _, t in pairs(schema.of_app()) do
-      for _, index in ipairs(t.indexes) do
-        indexes[#indexes + 1] = { table = t.name, name = index.name, signature = index.signature, rows = index.rows, prefix = index.prefix,
-          tenant = t.key[1], begins_with_tenant = index.fields[1] == t.key[1] }
-      end
+      for _, index in ipairs(t.indexes) do indexes[#indexes + 1] = schema.for_rules(t, index) end
     end
     return indexes
   end,

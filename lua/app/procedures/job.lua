@@ -9,6 +9,7 @@
 --
 -- A step that meets an error or a refusal writes nothing. The next one does only the keys before that one. So the key comes
 -- to have a step and a budget of its own, and only what happens there counts.
+local bookmark = require 'flotilla.jobs.bookmark'
 local keys = require 'flotilla.keys'
 local procedure_of = require 'flotilla.jobs.procedure'
 local record = require 'flotilla.jobs.record'
@@ -33,6 +34,7 @@ local function do_keys(tx, job, step)
   local own_key = record.key(job.name)
   tx:cancel(own_key) -- from here on, a timer there is that of a new job
   local reverse = job.turns_at and job.count >= job.turns_at
+  bookmark.take(tx, job, reverse)
   local rows, is_cut = tx:scan { prefix = job.prefix, from = job.from, to = job.to, reverse = reverse, limit = job.size,
     bytes = STEP_BYTES }
   step.key = rows[1] and rows[1].key
@@ -60,6 +62,7 @@ local function do_keys(tx, job, step)
   if is_last then job.from = nil end
   job.size = has_all and math.min(2 * job.size, job.step) or step.passed
   job.state, job.count, job.key, job.reason = 'running', count, step.key or not job.reason and job.key or nil, nil
+  if bookmark.is_needed(job) then bookmark.leave(tx, job, reverse, rows[step.passed]) end
   record.save(tx, job)
 end
 
@@ -75,13 +78,14 @@ local function finish(tx, job, step)
   if not result then step.refusal = reason end
 end
 
+-- Leaves out the data that the library has quoted: a hard rule may keep them from the stores of the record.
 ---@param place string
 ---@param problem any  what was raised
 ---@return string
 local function message_of(place, problem)
   local text = type(problem) == 'table' and problem.message or problem
   text = (type(text) == 'string' or type(text) == 'number') and tostring(text) or 'an error without a message'
-  return (text:find '^[^:]*%.lua:%d+:' and text or place .. text):sub(1, 500)
+  return native.hide((text:find '^[^:]*%.lua:%d+:' and text or place .. text):sub(1, 500))
 end
 
 -- Returns the reason of a refusal, or a text in its place. Whoever lists or cancels jobs must be able to decode it.
@@ -120,6 +124,7 @@ return function(tx, name)
   if not place and step.refusal == nil then return end
   native.undo()
   job = assert(record.load(tx, name))
+  if step.key and bookmark.is_needed(job) then step.key = job.head or job.prefix end
   if job.from and job.size > 1 then
     job.size = math.max(step.passed < job.size and step.passed or math.floor(job.size / 2), 1)
     record.save(tx, job)

@@ -18,7 +18,7 @@ local state = require 'flotilla.tables.state'
 
 local changes = {}
 
-local PROBLEMS_MAX = 5 -- that the state names
+local PROBLEMS_MAX = 5 -- that the state names. They have no values, which a hard rule may keep from its stores
 local END_BYTES_MAX = 1000 -- of the key at which a build ends. It is among the arguments of a job, which are limited
 
 ---@alias flotilla.IndexTask 'sweep'|'fill'|'tidy'|'remove'
@@ -147,7 +147,7 @@ local function fill(tx, index, row_key, value, beside)
   local key, is_exclusive = entries.key(index, row, id)
   if #key > entries.KEY_BYTES_MAX then return note_problem(tx, index, entries.too_long(index, id)) end
   local rival = is_exclusive and entries.rival(tx, index, key, id)
-  if rival then return note_problem(tx, index, entries.duplicate(index, key, id, rival)) end
+  if rival then return note_problem(tx, index, entries.duplicate(index, id, rival)) end
   if beside then replaced.make_room(tx, beside, key, id) end
   tx:put(key, id, entries.expiry(tx, row_key))
 end

@@ -87,13 +87,13 @@ function entries.show(key) return native.quote(keys.text(key:sub(1, 120))) end
 
 --- Says that two rows have the same exclusive key.
 ---@param index flotilla.IndexSchema
----@param key string
 ---@param id string
 ---@param rival string
+---@param key string?  nil: its values are left out
 ---@return string
-function entries.duplicate(index, key, id, rival)
-  return ('the rows %s and %s have the same %s: %s'):format(entries.show(index.rows .. rival), entries.show(index.rows .. id),
-    table.concat(index.fields, ' and '), entries.show(key:sub(#index.prefix + 1)))
+function entries.duplicate(index, id, rival, key)
+  return ('the rows %s and %s have the same %s%s'):format(entries.show(index.rows .. rival), entries.show(index.rows .. id),
+    table.concat(index.fields, ' and '), key and ': ' .. entries.show(key:sub(#index.prefix + 1)) or '')
 end
 
 --- Says that a row cannot have an entry.

@@ -1,5 +1,6 @@
 -- flotilla: app/tables/reports.lua
 -- What commands ask about tables. An answer about all rows comes in pages, each of which is one call with a cursor.
+local bookmark = require 'flotilla.jobs.bookmark'
 local changes = require 'flotilla.tables.changes'
 local cursor = require 'flotilla.tables.cursor'
 local entries = require 'flotilla.tables.entries'
@@ -83,6 +84,27 @@ function reports.status(tx)
   return report
 end
 
+--- Returns the indexes that writers maintain although tables.lua lacks them, for the PD leader (declared_indexes.lua).
+---@param tx flotilla.Tx
+---@param number integer  of the revision that the caller means
+---@return { indexes: table[], is_final: boolean }  `is_final`: there are none, and only another revision can change that
+function reports.replaced(tx, number)
+  local found, running, its_number = {}, native.revision()
+  local is_settled = its_number == number
+  for name, t in pairs(schema.of_app()) do
+    local stored, declared = state.load(tx, name), {}
+    for _, index in ipairs(t.indexes) do declared[index.name] = index.signature end
+    for index_name, known in pairs(stored.indexes) do
+      if known.stage ~= 'removing' and known.signature ~= declared[index_name] then
+        found[#found + 1] = schema.for_rules(t, schema.index(name, index_name, known))
+      end
+    end
+    for _, old in ipairs(stored.replaced or {}) do found[#found + 1] = schema.for_rules(t, old) end
+    is_settled = is_settled and stored.revision == running
+  end
+  return { indexes = found, is_final = is_settled and not found[1] }
+end
+
 --- Returns the job that empties a table.
 ---@param tx flotilla.Tx
 ---@param name string
@@ -101,7 +123,7 @@ local function fault_of_row(tx, index, row, id)
   local key, is_exclusive = entries.key(index, row, id)
   if #key > entries.KEY_BYTES_MAX then return entries.too_long(index, id) end
   local rival = is_exclusive and entries.rival(tx, index, key, id)
-  if rival then return entries.duplicate(index, key, id, rival) end
+  if rival then return entries.duplicate(index, id, rival, key) end
   if tx:get(key) ~= id then return ('the row %s has no entry'):format(entries.show(index.rows .. id)) end
   if (tx:expiry(key) or math.huge) >= (tx:expiry(index.rows .. id) or math.huge) then return nil end
   return ('the row %s outlives its entry'):format(entries.show(index.rows .. id))
@@ -122,7 +144,7 @@ function reports.check(tx, name, after)
   local function check_entry(key, id)
     for _, index in ipairs(indexes) do
       local is_stale = key:sub(1, #index.prefix) == index.prefix and not entries.read_row(tx, index, key, id)
-        and not replaced.needs(tx, stored.replaced, key, id)
+        and not replaced.needs(tx, stored.replaced, key, id) and not bookmark.is_at(index.prefix, key)
       if is_stale and (tx:ttl(key) or 0) > entries.GRACE_MS then note(index.path, ('the entry %s has no row'):format(entries.show(key))) end
     end
   end

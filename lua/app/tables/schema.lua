@@ -76,6 +76,15 @@ function schema.index(table_name, name, of)
   }
 end
 
+--- Returns what the PD leader compares with the hard rules for tenants (runtime/pd/plan/tenant_indexes.h).
+---@param t flotilla.TableSchema  a tenant is the first field of its key
+---@param index flotilla.IndexSchema
+---@return table
+function schema.for_rules(t, index)
+  return { table = t.name, name = index.name, signature = index.signature, rows = index.rows, prefix = index.prefix,
+    tenant = t.key[1], begins_with_tenant = index.fields[1] == t.key[1] }
+end
+
 --- Returns the schema of a table without fields and indexes.
 ---@param name string
 ---@return flotilla.TableSchema

@@ -55,7 +55,7 @@ static void policy_tried(void *user, err_t rc, const char *why, const struct buf
     if (!pd_revision_is_new(c->draft))
         end_check(c, ERR_OK, "");
     else if (pd_tenant_indexes_matter(c->table))
-        node_indexes_learn(c->node, c->node->parts->apps, refuse_flaws, c);
+        node_indexes_learn_with_replaced(c->node, c->node->parts->apps, c->table, refuse_flaws, c);
     else
         refuse_flaws(c, ERR_OK, "");
 }

@@ -5,9 +5,11 @@
 #include "apps.h"
 #include "base/container.h"
 #include "base/must.h"
+#include "dispatcher/dispatcher.h"
 #include "node_int.h"
 #include "pd/revisions.h"
 #include "pd/tenant_indexes.h"
+#include "pd/version.h"
 #include "script/declared.h"
 
 struct reading {
@@ -93,4 +95,75 @@ void node_indexes_learn(struct node *n, struct node_apps *apps,
     struct learning *l = must_malloc(sizeof *l);
     *l = (struct learning){ .node = n, .apps = apps, .done = done, .user = user };
     learn_next(l, ERR_OK, "");
+}
+
+/* ---- Replaced indexes ---- */
+
+struct asking {
+    struct node *node;
+    const struct pd_rules *trial;
+    uint32_t app; /* that was asked last */
+    uint64_t revision;
+    struct value arguments;
+    struct node_cluster_request request;
+    void (*done)(void *user, err_t rc, const char *why);
+    void *user;
+};
+
+static void ask_next(void *user, err_t rc, const char *why);
+
+static void app_answered(struct node_cluster_request *request)
+{
+    struct asking *a = container_of(request, struct asking, request);
+    const struct value *values = value_get(request->result, "values");
+    struct bytes name = value_get_bytes(&a->arguments, "namespace", BYTES(""));
+    struct err e = { 0 };
+    if (!pd_is_leader(a->node->pd))
+        err_set(&e, ERR_NOT_LEADER, "another store is the PD leader");
+    else if (values != NULL && values->kind == VALUE_LIST && values->count == 1)
+        pd_tenant_indexes_note_replaced(a->node->pd, a->app, a->revision, &values->items[0]);
+    else
+        err_set(&e, ERR_FAILED_PRECONDITION,
+                "could not find out which indexes the namespace %.*s writes (%s): try again",
+                (int)name.len, (const char *)name.data, request->error.msg);
+    value_free(request->result);
+    ask_next(a, e.code, e.msg);
+}
+
+static void ask_next(void *user, err_t rc, const char *why)
+{
+    struct asking *a = user;
+    struct node *n = a->node;
+    const struct storage_namespace *ns = NULL;
+    while (ns == NULL && rc == ERR_OK && pd_version(n->pd) >= PD_VERSION_PLACED &&
+           (a->app = pd_tenant_indexes_next_changing(
+                n->pd, a->trial != NULL ? a->trial : pd_rules_in_force(n->pd), a->app,
+                &a->revision)) != PD_POLICY)
+        if ((ns = node_pd_client_namespace_by_id(n->pd_client, a->app)) != NULL && ns->restoring)
+            ns = NULL; /* it runs no calls */
+    value_put_nil(&a->arguments);
+    if (ns == NULL) {
+        a->done(a->user, rc, why);
+        free(a);
+        return;
+    }
+    value_put_map(&a->arguments);
+    value_set_text(&a->arguments, "namespace", ns->name);
+    value_set_text(&a->arguments, "procedure", ".table_report");
+    struct value *tokens = value_set_list(&a->arguments, "tokens");
+    value_set_number(value_add_map(tokens), "list", 2);
+    value_set_text(value_add_map(tokens), "value", "replaced");
+    value_set_number(value_add_map(tokens), "value", (double)a->revision);
+    a->request = (struct node_cluster_request){ .done = app_answered };
+    node_cluster_run(n, "txn.call", &a->arguments, &a->request);
+}
+
+void node_indexes_learn_with_replaced(struct node *n, struct node_apps *apps,
+                                      const struct pd_rules *trial,
+                                      void (*done)(void *user, err_t rc, const char *why),
+                                      void *user)
+{
+    struct asking *a = must_malloc(sizeof *a);
+    *a = (struct asking){ .node = n, .trial = trial, .app = PD_POLICY, .done = done, .user = user };
+    node_indexes_learn(n, apps, ask_next, a);
 }

@@ -161,7 +161,7 @@ static void learn_indexes(struct node_spread *s, struct node_apps *apps)
     if (s->learns_indexes || !pd_tenant_indexes_matter(pd_rules_in_force(pd)))
         return;
     s->learns_indexes = true;
-    node_indexes_learn(s->node, apps, indexes_learned, s);
+    node_indexes_learn_with_replaced(s->node, apps, /* trial */ NULL, indexes_learned, s);
 }
 
 void node_spread_update(struct node_spread *s, struct node_apps *apps)

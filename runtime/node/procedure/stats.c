@@ -1,6 +1,5 @@
 #include "stats.h"
 
-#include <ctype.h>
 #include <stdio.h>
 
 #include "apps.h"
@@ -121,40 +120,11 @@ static void log_lines(struct procedure_stats *stats, const struct procedure_repo
         }
 }
 
-/* Returns the length of the longest quoted text with which `rest` begins, or which was cut off at its end; 0: none. */
-static size_t quoted_len(struct bytes rest, struct bytes quoted)
-{
-    size_t longest = 0;
-    for (size_t at = 0, len; at < quoted.len; at += len + 1) {
-        len = strlen((const char *)quoted.data + at);
-        size_t shared = len < rest.len ? len : rest.len;
-        if (shared > longest && memcmp(rest.data, quoted.data + at, shared) == 0 &&
-            (shared == rest.len || !isalnum(rest.data[shared])))
-            longest = shared;
-    }
-    return longest;
-}
-
-/* Appends the message of a failure without the data that it quotes: operators need no right to read them. */
-static void put_without_data(const struct procedure_report *r, struct buf *out)
-{
-    if (r->quoted.len > SCRIPT_APP_QUOTED_MAX) {
-        must_append(out, BYTES("a message that may quote stored data"));
-        return;
-    }
-    for (size_t i = 0; i < r->message.len;) {
-        struct bytes rest = bytes_from(r->message.data + i, r->message.len - i);
-        size_t len = i > 0 && r->message.data[i - 1] == ' ' ? quoted_len(rest, r->quoted) : 0;
-        must_append(out, len > 0 ? BYTES("(hidden)") : bytes_from(rest.data, 1));
-        i += len > 0 ? len : 1;
-    }
-}
-
 static void add_failure(const struct node *n, struct procedure_counts *c,
                         const struct procedure_report *r)
 {
     struct buf message = { 0 };
-    put_without_data(r, &message);
+    script_app_hide(r->message, r->quoted, &message); /* operators need no right to read data */
     struct logger_field name = text_field("procedure", r->procedure),
                         code = logger_text("error", err_name(r->rc)),
                         reason = text_field("reason", buf_bytes(&message));

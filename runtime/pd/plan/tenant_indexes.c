@@ -30,15 +30,17 @@ bool pd_tenant_indexes_matter(const struct pd_rules *table)
 
 /* ---- What the PD leader knows ---- */
 
-static const struct value *indexes_in_force(const struct pd_history *h)
+/* Returns a field of what it knows about the revision in force: `declared`, or the report `replaced`. NULL: nothing. */
+static const struct value *known_of(const struct pd_history *h, const char *name)
 {
-    return h->indexes_stamp == pd_revision_stamp(pd_history_last(h)) ? &h->indexes : NULL;
+    bool is_known = h->indexes_stamp == pd_revision_stamp(pd_history_last(h));
+    return is_known && !h->is_dropped ? value_get(&h->indexes, name) : NULL;
 }
 
 uint32_t pd_tenant_indexes_next_unknown(const struct pd *pd)
 {
     for (const struct pd_history *h = pd->apps.items; h < pd->apps.items + pd->apps.count; h++)
-        if (!h->is_dropped && indexes_in_force(h) == NULL)
+        if (!h->is_dropped && known_of(h, "declared") == NULL)
             return h->app;
     return PD_POLICY;
 }
@@ -51,8 +53,19 @@ void pd_tenant_indexes_note(struct pd *pd, const struct value *revision,
         pd_revision_stamp(pd_history_last(pd_history_of(pd, app))) != pd_revision_stamp(revision))
         return;
     struct pd_history *h = pd_history_to_change(pd, app);
-    value_put_copy(&h->indexes, indexes);
+    if (known_of(h, "declared") != NULL)
+        return;
+    value_put_map(&h->indexes);
+    value_put_copy(value_set(&h->indexes, "declared"), indexes);
     h->indexes_stamp = pd_revision_stamp(revision);
+}
+
+void pd_tenant_indexes_note_replaced(struct pd *pd, uint32_t app, uint64_t revision,
+                                     const struct value *report)
+{
+    const struct pd_history *h = pd_history_of(pd, app);
+    if (pd_revision_number(pd_history_last(h)) == revision && known_of(h, "declared") != NULL)
+        value_put_copy(value_set(&pd_history_to_change(pd, app)->indexes, "replaced"), report);
 }
 
 /* ---- The keys of a rule ---- */
@@ -142,6 +155,22 @@ static err_t check_index(const struct pd_rule *rule, uint32_t app, const struct 
                : ERR_OK;
 }
 
+static err_t check_replaced(const struct pd_rule *rule, uint32_t app, const struct value *index,
+                            struct err *e)
+{
+    struct bytes name = value_get_bytes(rule->fields, "name", NONE),
+                 table = value_get_bytes(index, "table", NONE),
+                 own = value_get_bytes(index, "name", NONE),
+                 fields = value_get_bytes(index, "signature", NONE);
+    if (check_index(rule, app, index, /* e */ NULL) == ERR_OK)
+        return ERR_OK;
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "rule %.*s covers a tenant's rows, but not their values in the replaced index "
+                   "%.*s.%.*s (%.*s), which is still written: push the policy when `flotilla app "
+                   "status` shows that the table's indexes are ready",
+                   TEXT_OF(name), TEXT_OF(table), TEXT_OF(own), TEXT_OF(fields));
+}
+
 static bool is_on_forbidden_store(const struct pd_rules *t, const struct pd_rule *rule,
                                   const struct pd_region_view *r)
 {
@@ -181,19 +210,61 @@ static err_t check_regions(const struct pd *pd, const struct pd_rule *rule, uint
     return rc;
 }
 
+/* Returns true if the rule names a tenant, and may have keys of the app. */
+static bool may_name_tenant_of(const struct pd_rule *rule, uint32_t app)
+{
+    struct bytes from = pd_rule_bound(rule, 0), to = pd_rule_bound(rule, rule->gap_keys + 1);
+    return value_get(rule->fields, "tenant_tables") != NULL && to.len >= 4 &&
+           app <= load_u32_be(to.data) && (from.len < 4 || app >= load_u32_be(from.data));
+}
+
+static bool is_in_force(const struct pd *pd, const struct pd_rule *rule)
+{
+    for (size_t i = 0; pd->rules.table != NULL && i < pd->rules.table->count; i++)
+        if (value_equal(pd->rules.table->items[i].fields, rule->fields))
+            return true;
+    return false;
+}
+
+static bool matters_for(const struct pd *pd, const struct pd_rules *table,
+                        const struct pd_history *h)
+{
+    const struct value *declared = known_of(h, "declared");
+    for (const struct pd_rule *rule = table->items; rule < table->items + table->count; rule++)
+        for (size_t k = 0; k < count_items(declared) && may_name_tenant_of(rule, h->app); k++)
+            if (is_of_tenant_table(&declared->items[k], rule) &&
+                (table == pd->rules.table || !is_in_force(pd, rule)))
+                return true;
+    return false;
+}
+
+uint32_t pd_tenant_indexes_next_changing(const struct pd *pd, const struct pd_rules *table,
+                                         uint32_t after, uint64_t *revision)
+{
+    const struct pd_history *next = NULL;
+    for (const struct pd_history *h = pd->apps.items; h < pd->apps.items + pd->apps.count; h++)
+        if (table != NULL && h->app > after && (next == NULL || h->app < next->app) &&
+            !value_get_bool(known_of(h, "replaced"), "is_final", false) &&
+            matters_for(pd, table, h))
+            next = h;
+    *revision = next != NULL ? pd_revision_number(pd_history_last(next)) : 0;
+    return next != NULL ? next->app : PD_POLICY;
+}
+
 err_t pd_tenant_indexes_check_rule(const struct pd *pd, const struct pd_rule *rule, struct err *e)
 {
-    const struct value *tables = value_get(rule->fields, "tenant_tables");
-    struct bytes from = pd_rule_bound(rule, 0), to = pd_rule_bound(rule, rule->gap_keys + 1);
-    uint32_t first = from.len >= 4 ? load_u32_be(from.data) : 0,
-             last = to.len >= 4 ? load_u32_be(to.data) : 0;
+    bool names_tenant = value_get(rule->fields, "tenant_tables") != NULL;
     err_t rc = ERR_OK;
-    for (size_t i = 0; rc == ERR_OK && tables != NULL && i < pd->apps.count; i++) {
+    for (size_t i = 0; rc == ERR_OK && names_tenant && i < pd->apps.count; i++) {
         const struct pd_history *h = &pd->apps.items[i];
-        const struct value *indexes =
-            h->app >= first && h->app <= last && !h->is_dropped ? indexes_in_force(h) : NULL;
-        for (size_t k = 0; rc == ERR_OK && k < count_items(indexes); k++)
-            rc = check_index(rule, h->app, &indexes->items[k], e);
+        if (!may_name_tenant_of(rule, h->app))
+            continue;
+        const struct value *declared = known_of(h, "declared"),
+                           *replaced = value_get(known_of(h, "replaced"), "indexes");
+        for (size_t k = 0; rc == ERR_OK && k < count_items(declared); k++)
+            rc = check_index(rule, h->app, &declared->items[k], e);
+        for (size_t k = 0; rc == ERR_OK && k < count_items(replaced); k++)
+            rc = check_replaced(rule, h->app, &replaced->items[k], e);
     }
     return rc;
 }
@@ -201,7 +272,7 @@ err_t pd_tenant_indexes_check_rule(const struct pd *pd, const struct pd_rule *ru
 err_t pd_tenant_indexes_check_app(const struct pd *pd, const struct pd_rules *table, uint32_t app,
                                   const struct value *indexes, struct err *e)
 {
-    const struct value *known = indexes_in_force(pd_history_of(pd, app));
+    const struct value *known = known_of(pd_history_of(pd, app), "declared");
     err_t rc = ERR_OK;
     /* The writes to a new namespace wait for its regions anyway. */
     bool checks_regions = table == pd->rules.table && pd_revisions_has_app(pd, app);

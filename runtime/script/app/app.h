@@ -122,6 +122,8 @@ struct script_app_libraries {
 };
 
 enum { SCRIPT_APP_QUOTED_MAX = 16 << 10 };
+/* Appends a message to `out`, without the data in the `quoted` of its call. */
+void script_app_hide(struct bytes message, struct bytes quoted, struct buf *out);
 
 struct script_app_call {
     struct script_app_revision revision;

@@ -2,6 +2,7 @@
  * lua/types/native.lua describes its functions. */
 #include "app_int.h"
 
+#include <ctype.h>
 #include <math.h>
 
 #include "base/crc32c.h"
@@ -34,6 +35,51 @@ static int l_quote(lua_State *L)
     if (call != NULL && call->quoted != NULL && call->quoted->len <= SCRIPT_APP_QUOTED_MAX)
         must_append(call->quoted, bytes_from(text, strlen(text) + 1));
     lua_settop(L, 1);
+    return 1;
+}
+
+/* Returns the length of the longest quoted text with which `rest` begins, or which was cut off at its end; 0: none. */
+static size_t quoted_len(struct bytes rest, struct bytes quoted)
+{
+    size_t longest = 0;
+    for (size_t at = 0, len; at < quoted.len; at += len + 1) {
+        len = strlen((const char *)quoted.data + at);
+        size_t shared = len < rest.len ? len : rest.len;
+        if (shared > longest && memcmp(rest.data, quoted.data + at, shared) == 0 &&
+            (shared == rest.len || !isalnum(rest.data[shared])))
+            longest = shared;
+    }
+    return longest;
+}
+
+void script_app_hide(struct bytes message, struct bytes quoted, struct buf *out)
+{
+    if (quoted.len > SCRIPT_APP_QUOTED_MAX) {
+        must_append(out, BYTES("a message that may quote stored data"));
+        return;
+    }
+    for (size_t i = 0; i < message.len;) {
+        struct bytes rest = bytes_from(message.data + i, message.len - i);
+        size_t len = i > 0 && message.data[i - 1] == ' ' ? quoted_len(rest, quoted) : 0;
+        must_append(out, len > 0 ? BYTES("(hidden)") : bytes_from(rest.data, 1));
+        i += len > 0 ? len : 1;
+    }
+}
+
+static int l_hide(lua_State *L)
+{
+    const struct buf *quoted = running(L)->run.call->quoted;
+    struct buf hidden = { 0 };
+    char text[1024]; /* Lua may raise an error while it copies this */
+    size_t len;
+    const char *message = luaL_checklstring(L, 1, &len);
+    script_app_hide(bytes_from(message, len), quoted != NULL ? buf_bytes(quoted) : BYTES(""),
+                    &hidden);
+    len = hidden.len < sizeof text ? hidden.len : sizeof text;
+    if (len > 0)
+        memcpy(text, hidden.data, len);
+    buf_free(&hidden);
+    lua_pushlstring(L, text, len);
     return 1;
 }
 
@@ -240,6 +286,7 @@ void script_app_native_open(lua_State *L)
 {
     static const luaL_Reg functions[] = {
         { "quote", l_quote },
+        { "hide", l_hide },
         { "spent", l_spent },
         { "has_written", l_has_written },
         { "exempt", script_app_exempt },
