@@ -574,10 +574,13 @@ static bool fails_trial(struct http_call *call, size_t len)
 static struct http_moment moment_of(struct http_call *call)
 {
     struct node_http *h = call->http;
-    return (struct http_moment){ .numbers = &h->loop.numbers,
-                                 .stamp = hlc_pack(env_wall(h->env) / MS, 0),
-                                 .elapsed_ms = (env_now(h->env) - call->suspended_at) / MS,
-                                 .is_awaited = !h->closing };
+    return (struct http_moment){
+        .numbers = &h->loop.numbers,
+        .stamp = hlc_pack(env_wall(h->env) / MS, 0),
+        .elapsed_ms = (env_now(h->env) - call->suspended_at) / MS,
+        .boundaries = &node_pd_client_metadata(h->node->pd_client)->admissions.boundaries,
+        .is_awaited = !h->closing
+    };
 }
 
 static void data_answered(void *user, struct bytes response)

@@ -39,6 +39,7 @@ unsigned http_data_status(err_t rc)
         [ERR_CHANGES_MISSED] = 410,
         [ERR_STAMP_TOO_OLD] = 410,
         [ERR_SNAPSHOT_EXPIRED] = 410,
+        [ERR_RESULT_LOST] = 410,
         [ERR_TOO_LARGE] = 413,
         [ERR_ALREADY_EXISTS] = 422,
         [ERR_CALL_FAILED] = 422,

@@ -10,7 +10,9 @@
 #include "fields/kvrpc.h"
 #include "fields/txnpb.h"
 #include "net/status.h"
+#include "procedure/procedures.h"
 #include "proto/txnpb.h"
+#include "txn/entries.h"
 
 enum {
     /* A watch waits in steps of this length, because libmicrohttpd does not report that a suspended client has left. */
@@ -19,6 +21,9 @@ enum {
     READ_BYTES_MAX = 4 << 20, /* of one transaction */
     RECORD_TTL_MS = 24 * 3600 * 1000,
 };
+
+#define NOT_KEPT                                                                                   \
+    "; its result was not kept, because of a hard rule: give such calls a `home` under that rule"
 
 /* The fields of a record or pointer. They are stored: never reuse a number. */
 enum { FINGERPRINT = 1, CLIENT, SEQ, IS_SHARED, EXTRA, RESULTS, DELETED, RESPONSE, POINTS_TO };
@@ -32,6 +37,13 @@ static void set_buf(struct buf *to, struct bytes bytes)
 static bool has_key(const struct http_steps *s)
 {
     return s->pointer.key.len > 0;
+}
+
+/* Returns false if the request has a record, and a hard rule may keep the value of `key` from its stores. */
+static bool may_record(const struct http_steps *s, const struct http_moment *now, struct bytes key)
+{
+    return !has_key(s) || now->boundaries == NULL ||
+           pd_boundaries_allow(now->boundaries, s->data->ns, buf_bytes(&s->data->first_key), key);
 }
 
 static uint64_t wait_left_ms(const struct http_steps *s, const struct http_moment *now)
@@ -233,6 +245,15 @@ static enum http_step take_page(struct http_steps *s, const struct http_moment *
     const PbTxnReadRequest *q = next_page(s, arena, &deletes);
     bool is_range = q->end_case != FLOTILLA__TXN__TXN_READ_REQUEST__END__NOT_SET;
     bool goes_on = is_range && r->more && (deletes || r->n_rows < q->limit);
+    for (size_t i = 0; i < r->n_rows; i++) {
+        if (deletes || may_record(s, now, from_pb(r->rows[i]->key)))
+            continue;
+        set_error(s, ERR_FAILED_PRECONDITION,
+                  "nothing was done, because an Idempotency-Key stores what a transaction reads "
+                  "beside its first write, where a hard rule forbids that: begin the writes with a "
+                  "key under that rule, or call a procedure");
+        return give_up(s);
+    }
     check_page(s, q, r);
     for (size_t i = 0; deletes && i < r->n_rows; i++)
         delete_in_txn(s, r->rows[i]->key);
@@ -369,7 +390,27 @@ static void put_row(uint32_t ns, const struct buf *key, const struct buf *value,
                       .n_checks = version != NULL, .writes = &w, .n_writes = 1));
 }
 
-static void put_record(const struct http_steps *s, struct buf *out)
+/* Appends the response for repeats: without the result of a call, if that must not be in the record. */
+static void put_response(const struct http_steps *s, const struct http_moment *now, struct buf *out)
+{
+    struct bytes response = buf_bytes(&s->response),
+                 home = pb_last(s->extra.len > 0 ? buf_bytes(&s->extra) : s->request,
+                                PB_CALL_REQUEST_KEY)
+                            .bytes;
+    err_t rc = net_status_of(response).code;
+    struct buf status = { 0 };
+    if (s->data->op == DATA_CALL &&
+        procedure_result_has_data(pb_last(response, PB_CALL_RESPONSE_RESULT).bytes) &&
+        (pb_last(response, PB_CALL_RESPONSE_IS_UNSTORED).value != 0 || !may_record(s, now, home)))
+        must(net_status_append(&status, rc == ERR_OK ? ERR_RESULT_LOST : rc,
+                               rc == ERR_OK ? "the call was done: do not call it again" NOT_KEPT
+                                            : "nothing was done" NOT_KEPT,
+                               /* backoff_ms */ 0));
+    pb_append_bytes(out, RESPONSE, status.len > 0 ? buf_bytes(&status) : response);
+    buf_free(&status);
+}
+
+static void put_record(const struct http_steps *s, const struct http_moment *now, struct buf *out)
 {
     const struct digest fingerprint = fingerprint_of(s);
     bool has_result = s->state == STEP_RECORD && !s->record.is_void;
@@ -378,8 +419,10 @@ static void put_record(const struct http_steps *s, struct buf *out)
     pb_append_fixed64(&value, CLIENT, s->once.client);
     pb_append_fixed64(&value, SEQ, s->once.seq);
     pb_append_u64(&value, IS_SHARED, s->record.is_shared);
-    pb_append_bytes(&value, has_result ? RESPONSE : EXTRA,
-                    buf_bytes(has_result ? &s->response : &s->extra));
+    if (has_result)
+        put_response(s, now, &value);
+    else
+        pb_append_bytes(&value, EXTRA, buf_bytes(&s->extra));
     pb_append_bytes(&value, RESULTS, buf_bytes(&s->data->results));
     pb_append_u64(&value, DELETED, s->data->deleted);
     if (s->record.is_void)
@@ -569,6 +612,16 @@ static struct net_once_response read_response(const struct http_steps *s, err_t 
     };
 }
 
+/* The record has the home, and the key of an index entry has values. But any key can be a home. */
+static void put_home(struct http_steps *s, const struct http_moment *now, struct bytes home)
+{
+    struct buf other = { 0 };
+    bool has_other = !may_record(s, now, home) &&
+                     txn_make_stand_in(home, /* region_start */ BYTES(""), s->once.seq, &other);
+    pb_append_item(&s->extra, PB_CALL_REQUEST_KEY, has_other ? buf_bytes(&other) : home);
+    buf_free(&other);
+}
+
 static enum http_step answer_for_request(struct http_steps *s, const struct http_moment *now,
                                          struct bytes response)
 {
@@ -592,7 +645,7 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
                        next == NET_ONCE_IN_LINE;
     s->is_in_doubt |= rc == ERR_UNDETERMINED && net_once_is_in_doubt(&s->once);
     if (next == NET_ONCE_GO_HOME) {
-        pb_append_item(&s->extra, PB_CALL_REQUEST_KEY, r.home);
+        put_home(s, now, r.home);
         pb_append_u64(&s->extra, PB_CALL_REQUEST_HOME_IS_FINAL, true); /* for nodes of 0.4 */
         prepare_send(s, now);
         return HTTP_STEP_NEXT;
@@ -642,7 +695,7 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
         return NET_TXN_READ;
     }
     if (http_steps_is_for_record(s)) {
-        put_record(s, out);
+        put_record(s, now, out);
         return NET_TXN;
     }
     if (s->state == STEP_READ) {

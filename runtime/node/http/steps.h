@@ -18,7 +18,9 @@
  * 4. A number is acknowledged only when it has left the record. So a copy that finds it expired looks there again.
  *
  * The key of a record begins with the request's first key, so that rules keep both in one place
- * (lua/lib/rules/records.lua). Another request with the same idempotency key may have another first key. To refuse it,
+ * (lua/lib/rules/records.lua). It gets no values of keys that have further rules.
+ *
+ * Another request with the same idempotency key may have another first key. To refuse it,
  * a *pointer* to the record is stored under the idempotency key alone, before LOOK:
  *
  *   POINT --there is a row--> LOOK_AT_POINTER --to another record--> LOOK_AT_OTHER --there is none--> POINT
@@ -34,15 +36,17 @@
 #include "base/map.h"
 #include "data.h"
 #include "net/once.h"
+#include "pd/boundaries.h"
 
 enum { HTTP_POINTER_MS = 2000 }; /* then a pointer that is not needed counts as out of reach */
 
 struct http_moment {
-    struct net_once_ids *numbers; /* shared by all requests of a node */
-    uint64_t stamp;               /* the node's clock */
-    uint64_t elapsed_ms;          /* since the request has arrived */
-    bool may_retry;               /* there is time for another attempt */
-    bool is_awaited;              /* the client is still connected, and the node is not stopping */
+    struct net_once_ids *numbers;           /* shared by all requests of a node */
+    uint64_t stamp;                         /* the node's clock */
+    uint64_t elapsed_ms;                    /* since the request has arrived */
+    bool may_retry;                         /* there is time for another attempt */
+    const struct pd_boundaries *boundaries; /* NULL: there are none */
+    bool is_awaited; /* the client is still connected, and the node is not stopping */
 };
 
 struct http_steps {

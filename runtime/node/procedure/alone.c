@@ -186,6 +186,7 @@ static void end_try(struct procedure_alone *a)
     if (a->view.draft != NULL)
         procedure_note_keys(a->call, a->view.draft);
     drop_rows(a);
+    a->call->is_unstored = false;
     a->state = BETWEEN_TRIES;
 }
 
@@ -262,6 +263,8 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
     if (recorded != NULL && recorded->is_repeat) {
         procedure_answer_repeat(alone_end(a), rc, recorded->value, recorded->hlc);
     } else if (recorded != NULL) {
+        if (a->call->is_unstored)
+            procedure_keep_unstored(a->call);
         a->call->wait.is_ahead &= a->commit.ops.written.count == 0; /* writes wake the waiters */
         procedure_answer(alone_end(a), recorded->hlc);
     } else if (rc == ERR_CONFLICT && has_outlasted_retention(a) &&
@@ -362,6 +365,8 @@ static void commit(struct procedure_alone *a)
                               ? buf_bytes(&c->last.result)
                               : procedure_recorded_result(&a->stage, c, /* writes */ false);
     assert(a->state == COMMITTING);
+    c->is_unstored = c->id[0] != 0 && !c->last.is_read_only && a->view.draft != NULL &&
+                     !procedure_may_store_result(c, a->view.draft, &a->commit.ops.written);
     m->namespace_id = c->ns;
     m->context =
         c->id[0] != 0 && !c->last.is_read_only ? c->message->context : PB_NEW(&a->memory, Context);
@@ -382,7 +387,7 @@ static void commit(struct procedure_alone *a)
         .is_ordered = a->is_ordered,
         .patience = patience_of(a),
         .outcome = c->message != NULL ? c->last.rc : ERR_OK, /* a timer that fails writes too */
-        .result = result,
+        .result = c->is_unstored ? BYTES("") : result,
         .check = c->last.trusts_home && a->view.draft != NULL ? check_home : NULL,
         .may_commit = may_commit,
         .ended = committed

@@ -39,6 +39,8 @@ struct node_procedures {
         struct env_timer poll;
     } without_credit;
     struct list downloads;
+    struct list unstored; /* of unstored.c: replies, the oldest first */
+    size_t unstored_bytes;
     struct account large_results; /* with the downloads; a part of the memory for requests */
     struct procedure_habits habits;
     struct map timers; /* the calls that timers have made, by namespace and key */
@@ -127,6 +129,7 @@ struct procedure_call {
         bool is_ahead;  /* of others with its condition, who sleep until it is back */
     } wait;
     bool is_cancelled;
+    bool is_unstored;           /* the region of its home must not have its result */
     _Atomic uint64_t abandoned; /* env_now() when its caller has gone; 0: it has not */
 
     struct txn_pause pause; /* after it has met a lock */
@@ -200,6 +203,16 @@ void procedure_offer_download(struct procedure_call *c, const PbCallResponse *m)
 MUST_USE bool procedure_offer_again(const struct procedure_call *c);
 void procedure_handle_download(void *self, const struct node_call *call);
 void procedure_downloads_stop(struct node_procedures *p);
+
+/* ---- unstored.c ---- */
+
+/* Returns false if a hard rule may keep the last result from the stores of the call's home. `draft` is of its run. */
+bool procedure_may_store_result(const struct procedure_call *c, const struct txn_draft *draft,
+                                const struct txn_op_list *written);
+void procedure_keep_unstored(const struct procedure_call *c); /* copies its last result */
+/* Makes what the original of a repeat has left here its last result. False: there is nothing. */
+MUST_USE bool procedure_recall_unstored(struct procedure_call *c);
+void procedure_drop_unstored(struct node_procedures *p);
 
 /* ---- run.c ---- */
 

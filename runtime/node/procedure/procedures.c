@@ -270,6 +270,7 @@ struct node_procedures *node_procedures_new(struct node *n, struct node_txn *txn
     list_init(&p->waiting_alone);
     list_init(&p->paused);
     list_init(&p->downloads);
+    list_init(&p->unstored);
     list_init(&p->without_credit.list);
     p->without_credit.poll.fire = procedure_poll_credit;
     p->waiters.weights = p->running_timers.weights = region_quotas(n->regions);
@@ -321,6 +322,7 @@ void node_procedures_free(struct node_procedures *p)
     assert(p->queues.count == 0 && p->timers.count == 0 && p->waiters.used == 0 &&
            p->lines.count == 0);
     procedure_runners_free(&p->runners);
+    procedure_drop_unstored(p);
     map_free(&p->queues);
     map_free(&p->timers);
     map_free(&p->lines);

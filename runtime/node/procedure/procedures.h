@@ -25,6 +25,9 @@ void node_procedures_free(struct node_procedures *p);
 typedef void procedure_events_fn(void *user, uint32_t ns, struct bytes events);
 void node_procedures_on_events(struct node_procedures *p, procedure_events_fn *take, void *user);
 
+/* Returns false if the `result` of a CallResponse is an empty list, or has just nil, false or true. */
+bool procedure_result_has_data(struct bytes result);
+
 struct node_call;
 struct procedure_call;
 /* Handles a CallRequest from inside the node. Sets `handle` first; that is valid until the call is answered. */

@@ -47,6 +47,7 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
     PbCallResponse *m = PB(CallResponse, .status = PB_STATUS(rc, message), .hlc = hlc,
                            .result = to_pb(has_values ? result : buf_bytes(&fields)));
     m->trace = to_pb(trace);
+    m->is_unstored = c->is_unstored;
     m->place = rc == ERR_CALL_WAITS || rc == ERR_SESSION_EXPIRED ? c->turn.due : 0;
     m->is_in_line = rc == ERR_CALL_WAITS && bytes_starts_with(result, BYTES(PROCEDURE_IN_LINE));
     if (rc == ERR_CALL_WAITS && c->wait.backoff_ms != 0) {
@@ -128,13 +129,16 @@ void procedure_answer(struct procedure_call *c, uint64_t hlc)
 
 static void answer_recorded(struct procedure_call *c, err_t rc, struct bytes result, uint64_t hlc)
 {
+    c->is_unstored = result.len == 0 && procedure_recall_unstored(c);
+    result = c->is_unstored ? buf_bytes(&c->last.result) : result;
     if (rc == ERR_SESSION_EXPIRED) {
         result = BYTES("the call's sequence number is older than what the region remembers: "
                        "nothing was done now, but an earlier attempt may have been applied");
     } else if (rc == ERR_OK && result.len == 0) {
         rc = ERR_RESULT_LOST;
         result = BYTES("the call was done, but its response did not arrive, and its result was "
-                       "too large or too old to be kept: do not call it again");
+                       "too large or too old to be kept, or a hard rule forbids that at the call's "
+                       "first key: do not call it again");
     } else if (rc != ERR_CALL_REFUSED && result.len == 0) {
         result = BYTES("nothing was done; the message of the error is no longer known");
     }

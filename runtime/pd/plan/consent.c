@@ -21,12 +21,6 @@ static bool forbids(const struct pd_rules *t, const struct pd_rule *rule, enum p
            (column == PD_RULES_ABSENT || rule->answers[duty].data[column] != 0);
 }
 
-/* Returns true if the rule chooses the stores of all replicas, as may_hold does. It may allow all current stores. */
-static bool chooses_stores(const struct pd_rule *rule)
-{
-    return rule->answers[PD_AS_VOTER].len > 0 && rule->answers[PD_AS_LEARNER].len > 0;
-}
-
 /* `store` 0: one that joins later. */
 static err_t name_loosened(const struct pd_rule *rule, uint64_t store, struct err *e)
 {
@@ -100,7 +94,7 @@ static const struct pd_rule **list_choosers(const struct pd_rules *t)
     const struct pd_rule **list = must_calloc(t != NULL ? t->segment_count + 1 : 1, sizeof(void *));
     for (size_t i = 0; t != NULL && i < t->count; i++) {
         const struct pd_rule *rule = &t->items[i];
-        for (size_t k = rule->first; chooses_stores(rule) && k < rule->end; k++)
+        for (size_t k = rule->first; pd_rule_places_rows(rule) && k < rule->end; k++)
             list[k] = pd_rules_cover(t, rule, k, k + 1) ? rule : list[k];
     }
     return list;
@@ -248,12 +242,12 @@ static err_t compare_future_keys(const struct pd_view *view, const struct pd_rul
     for (const struct pd_store_view *s = view->stores; s < view->stores + view->store_count; s++)
         if (strcmp(s->state, "removed") != 0 && forbids(old, rule, PD_AS_VOTER, s->id))
             open[left++] = s->id;
-    bool is_dropped = chooses_stores(rule);
+    bool is_dropped = pd_rule_places_rows(rule);
     for (size_t k = 0; (left > 0 || is_dropped) && k < count; k++) {
         const struct pd_rule *other = &next->items[(index + k) % count]; /* likely the same rule */
         if (other->answers[PD_AS_VOTER].len == 0 || !has_future_keys_of(view, rule, other))
             continue;
-        is_dropped = is_dropped && !chooses_stores(other);
+        is_dropped = is_dropped && !pd_rule_places_rows(other);
         for (size_t i = left; i-- > 0;)
             if (is_unsure || pd_rules_column(old, open[i]) == PD_RULES_ABSENT ||
                 (forbids(next, other, PD_AS_VOTER, open[i]) &&

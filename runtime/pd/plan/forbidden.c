@@ -8,15 +8,10 @@
 #define ID(x)      ((unsigned long long)(x))
 #define TEXT_OF(b) (int)(b).len, (const char *)(b).data
 
-static bool places_rows(const struct pd_rule *rule)
-{
-    return rule->answers[PD_AS_VOTER].len > 0 && rule->answers[PD_AS_LEARNER].len > 0;
-}
-
 bool pd_forbidden_has_rule(const struct pd_rules *t)
 {
     for (size_t i = 0; t != NULL && i < t->count; i++)
-        if (places_rows(&t->items[i]))
+        if (pd_rule_places_rows(&t->items[i]))
             return true;
     return false;
 }
@@ -58,7 +53,7 @@ static bool has_no_place(const struct pd_rules *t, const struct pd_region_view *
 err_t pd_forbidden_check(const struct pd_rules *t, const struct pd_rule *rule,
                          const struct pd_region_view *r, struct err *e)
 {
-    uint64_t store = places_rows(rule) ? find_store(t, rule, r) : 0;
+    uint64_t store = pd_rule_places_rows(rule) ? find_store(t, rule, r) : 0;
     if (store == 0)
         return ERR_OK;
     struct bytes name = value_get_bytes(rule->fields, "name", BYTES("")), obstacle = BYTES("");
@@ -159,7 +154,7 @@ void pd_forbidden_search(struct pd *pd, struct pd_search *s)
         size_t first = pd_rules_find(t, from), end = pd_rules_end(t, first, &part);
         for (const struct pd_rule *rule = t->items; rule < t->items + t->count; rule++) {
             struct err e;
-            err_t rc = places_rows(rule) && pd_rules_cover(t, rule, first, end)
+            err_t rc = pd_rule_places_rows(rule) && pd_rules_cover(t, rule, first, end)
                            ? check_region(pd, rule, r, s, &e)
                            : ERR_OK;
             if (rc != ERR_OK && rc != s->worst.code && s->worst.code != ERR_FAILED_PRECONDITION)

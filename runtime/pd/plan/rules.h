@@ -55,6 +55,12 @@ struct pd_rule {
     size_t gap_keys;
 };
 
+/* Returns true if the rule chooses the stores of all replicas, as may_hold does. It may allow all current stores. */
+static inline bool pd_rule_places_rows(const struct pd_rule *rule)
+{
+    return rule->answers[PD_AS_VOTER].len > 0 && rule->answers[PD_AS_LEARNER].len > 0;
+}
+
 /* The keys from one boundary of a scope to the next. */
 struct pd_segment {
     struct bytes from;

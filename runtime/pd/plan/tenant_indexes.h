@@ -8,8 +8,8 @@
  * the result of lua/app/procedures/declared_indexes.lua for an app. The PD leader runs no app, so its node tells it
  * those of the apps in force, and it keeps them for one session.
  *
- * Writers also maintain a *replaced* index until its successor is built. Only the tables' states know these, so the node
- * asks the app (reports.replaced() in lua/app/tables), until it says that there are none left. */
+ * Writers also maintain a *replaced* index until its successor is built. Only the tables' states know these, so the
+ * node asks the app (reports.replaced() in lua/app/tables), until it says that there are none left. */
 #pragma once
 
 #include "pd/rules.h"
@@ -23,8 +23,8 @@ uint32_t pd_tenant_indexes_next_unknown(const struct pd *pd);
 /* Keeps a copy of the indexes of an app's revision, if that is still in force. */
 void pd_tenant_indexes_note(struct pd *pd, const struct value *revision,
                             const struct value *indexes);
-/* Returns the first app after `after` that may have a replaced index for which a rule of `table` matters. Rules that are
- * in force count only if `table` is in force. Sets `*revision` to the app's number. PD_POLICY: there is none. */
+/* Returns the first app after `after` that may have a replaced index for which a rule of `table` matters. Rules that
+ * are in force count only if `table` is in force. Sets `*revision` to the app's number. PD_POLICY: there is none. */
 uint32_t pd_tenant_indexes_next_changing(const struct pd *pd, const struct pd_rules *table,
                                          uint32_t after, uint64_t *revision);
 /* Keeps a copy of the result of reports.replaced(), if that revision is still in force. */

@@ -184,7 +184,14 @@ static void decide(void *user, const struct storage_namespace *ns)
 static bool are_equal(const struct pd_admissions *a, const struct pd_admissions *b)
 {
     return a->newest == b->newest && a->count == b->count &&
+           bytes_equal(buf_bytes(&a->boundaries.packed), buf_bytes(&b->boundaries.packed)) &&
            (a->count == 0 || memcmp(a->waiting, b->waiting, a->count * sizeof *a->waiting) == 0);
+}
+
+static void free_admissions(struct pd_admissions *all)
+{
+    free(all->waiting);
+    pd_boundaries_free(&all->boundaries);
 }
 
 void pd_admissions_override(struct pd *pd, uint32_t ns)
@@ -195,11 +202,12 @@ void pd_admissions_override(struct pd *pd, uint32_t ns)
         r.next.newest = pd->admissions.newest; /* that one may have been dropped */
         pd->system.each_namespace(pd->system.self, decide, &r);
     }
+    pd_boundaries_make(pd->rules.table, &r.next.boundaries);
     if (are_equal(&r.next, &pd->admissions)) {
-        free(r.next.waiting);
+        free_admissions(&r.next);
         return;
     }
-    free(pd->admissions.waiting);
+    free_admissions(&pd->admissions);
     pd->admissions = r.next;
     pd->admissions.version = pd->system.stamp(pd->system.self);
     pd->admissions.unsaved = true;
@@ -266,12 +274,13 @@ static bool from_message(const PbAdmissions *m, struct pd_admissions *ret)
         if (w->id > m->newest || w->id <= (i > 0 ? w[-1].id : 0))
             return false;
     }
-    return true;
+    return pd_boundaries_read(from_pb(m->boundaries), &ret->boundaries);
 }
 
 static PbAdmissions *to_message(const struct pd_admissions *all, struct arena *arena)
 {
-    PbAdmissions *m = PB_NEW(arena, Admissions, .version = all->version, .newest = all->newest);
+    PbAdmissions *m = PB_NEW(arena, Admissions, .version = all->version, .newest = all->newest,
+                             .boundaries = to_pb(buf_bytes(&all->boundaries.packed)));
     for (const struct pd_waiting *w = all->waiting; m->n_waiting < all->count; w++)
         PB_ADD(arena, m, waiting,
                PB_NEW(arena, WaitingNamespace, .id = w->id, .obstacle = PB_TEXT(w->obstacle)));
@@ -283,7 +292,7 @@ static PbAdmissions *to_message(const struct pd_admissions *all, struct arena *a
 #define SETTING_MESSAGE PbAdmissions_descriptor
 #define SETTING_RECORD  pd_admissions_record
 #define SETTING_DAMAGED "the list of waiting namespaces is damaged"
-#define SETTING_FREE(s) free((s)->waiting)
+#define SETTING_FREE(s) free_admissions(s)
 #define SETTING_IS_SENT
 #include "setting.inc"
 

@@ -13,7 +13,7 @@
  *    such a program is the PD leader, nothing waits, and the namespaces of its term do not wait later. */
 #pragma once
 
-#include "base/buf.h"
+#include "pd/boundaries.h"
 
 enum { PD_OBSTACLE_MAX = 400 };
 
@@ -26,6 +26,8 @@ struct pd_admissions {
         char obstacle[PD_OBSTACLE_MAX];
     } * waiting; /* by ascending id */
     size_t count;
+    struct pd_boundaries
+        boundaries; /* so a node has those of each namespace that it knows to be admitted */
     bool unsaved;
 };
 
