@@ -15,7 +15,7 @@ push_policy() { "$f" policy push "$tmp/policy" --no-preview; }
 push_app() {
     echo "return require('flotilla.tables').define { people = { key = { 'tenant', 'id' }, indexes = { $1 },
       fields = { tenant = 'string', id = 'integer', email = 'string', phone = 'string' } } }" >"$app/tables.lua"
-    run 0 crm app push "$app"
+    until_does crm app push "$app" # at first the node may not know the namespace
 }
 # post PATH KEY BODY
 post() { curl -sS --noproxy '*' "http://127.0.0.1:$http_port/v1/$1?namespace=crm" -H "Idempotency-Key: $2" --json "$3"; }
