@@ -101,7 +101,7 @@ void script_app_wrap_lists(struct bytes text, struct buf *out)
     const uint8_t *copied = text.data;
     buf_clear(out);
     lexer_skip_first_line(&lexer);
-    for (struct token last = { END }, t = script_next_token(&lexer), next; t.kind != END;
+    for (struct token last = { .kind = END }, t = script_next_token(&lexer), next; t.kind != END;
          last = t, t = next) {
         size_t begin = out->len;
         next = script_next_token(&lexer);
