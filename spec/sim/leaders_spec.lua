@@ -72,6 +72,7 @@ describe('a new PD leader', function()
     for i = 1, 39 do c:split(('k%02d'):format(i)) end
     c:settle()
     if c:regions()[1].leader ~= 1 then c:admin('region.transfer_leader', { id = 1, store = 1 }) end
+    c:run(3) -- until the PD leader knows who leads
     local since, led = c:now(), {}
     for _, region in ipairs(c:regions 'k') do led[region.id] = region.leader == 1 or nil end
     assert.is_not_nil(next(led))
