@@ -81,7 +81,7 @@ void node_keys_reindex(struct node *n, const struct value *arguments,
     uint32_t ns = 0;
     struct bytes from = value_get_bytes(arguments, "from", (struct bytes){ 0 });
     err_t rc = from.len <= COMMAND_KEY_MAX
-                   ? node_requests_namespace(n, arguments, NODE_ASSERTIONS, &ns, &request->error)
+                   ? node_requests_namespace(n, arguments, NODE_ASSERTIONS, &ns, request)
                    : err_set(&request->error, ERR_INVALID_ARGUMENT,
                              "invalid cursor: `from` must be the `next` value of an earlier page");
     if (rc != ERR_OK) {

@@ -31,13 +31,27 @@ enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000 };
 
 node_command_start node_requests_send;
 
+err_t node_requests_find(struct node *n, struct bytes name, struct storage_namespace *ret,
+                         struct node_cluster_request *request)
+{
+    if (node_pd_client_namespace_by_name(n->pd_client, name, ret))
+        return ERR_OK;
+    if (pd_is_leader(n->pd))
+        return err_set(&request->error, ERR_NOT_FOUND, "there is no namespace of that name");
+    request->leader = node_pd_client_leader(n->pd_client);
+    return err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader");
+}
+
 err_t node_requests_namespace(struct node *n, const struct value *arguments,
-                              enum node_contents wanted, uint32_t *ret, struct err *e)
+                              enum node_contents wanted, uint32_t *ret,
+                              struct node_cluster_request *request)
 {
     struct storage_namespace ns;
-    struct bytes name = value_get_bytes(arguments, "namespace", BYTES("default"));
-    if (!node_pd_client_namespace_by_name(n->pd_client, name, &ns))
-        return err_set(e, ERR_NOT_FOUND, "there is no namespace of that name");
+    struct err *e = &request->error;
+    err_t rc = node_requests_find(n, value_get_bytes(arguments, "namespace", BYTES("default")), &ns,
+                                  request);
+    if (rc != ERR_OK)
+        return rc;
     if (wanted != NODE_ANY_CONTENTS && ns.mode.kind == MODE_UNKNOWN)
         return err_set(e, ERR_MODE_MISMATCH,
                        "this node does not know the namespace's mode: upgrade it");
@@ -401,7 +415,7 @@ void node_requests_send(struct node *n, const struct value *arguments,
     if (rc == ERR_OK && f->contents == NODE_ASSERTIONS)
         rc = find_assertions(n, arguments, &ns, e);
     else if (rc == ERR_OK && f->method != NET_GET_TSO)
-        rc = node_requests_namespace(n, arguments, f->contents, &ns, e);
+        rc = node_requests_namespace(n, arguments, f->contents, &ns, request);
     PB_ENCODE(&body, PB(KeyRequest, .namespace_id = ns));
     if (rc == ERR_OK)
         node_access_ask(n, request, f->method, &body, deadline, answered, request);

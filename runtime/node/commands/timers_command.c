@@ -90,11 +90,13 @@ void node_command_timers(struct node *n, const struct value *arguments,
     struct err *e = &request->error;
     struct bytes from = value_get_bytes(arguments, "from", BYTES("")),
                  to = value_get_bytes(arguments, "to", BYTES(""));
-    err_t rc = ERR_OK;
-    if (!node_pd_client_namespace_by_name(n->pd_client,
-                                          value_get_bytes(arguments, "namespace", BYTES("")), &ns))
-        rc = err_set(e, ERR_NOT_FOUND, "there is no namespace of that name");
-    else if (ns.mode.kind != MODE_TXN)
+    err_t rc =
+        node_requests_find(n, value_get_bytes(arguments, "namespace", BYTES("")), &ns, request);
+    if (rc != ERR_OK) {
+        node_cluster_end(request, rc);
+        return;
+    }
+    if (ns.mode.kind != MODE_TXN)
         rc =
             err_set(e, ERR_MODE_MISMATCH, "only namespaces of the modes txn and redis have timers");
     else if (from.len > KEYS_LEN_MAX || to.len > KEYS_LEN_MAX)

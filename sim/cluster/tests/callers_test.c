@@ -845,4 +845,39 @@ TEST(full_namespace_gives_http_507)
     buf_free(&response);
 }
 
+static err_t run_for_namespace(struct sim_cluster *c, unsigned node, const char *name,
+                               const char *ns)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "name", ns);
+    value_set_text(arguments, "namespace", ns);
+    value_set_text(arguments, "mode", "txn");
+    struct sim_command *command = sim_command_start(c, node, name, arguments);
+    while (!sim_command_has_ended(command))
+        sim_cluster_run(c, MS / 10);
+    err_t rc = command->rc;
+    sim_command_free(command);
+    return rc;
+}
+
+/* Stores without a replica of region 1 learn of a namespace only with their next heartbeat. */
+TEST(commands_find_a_namespace_right_after_its_creation_on_every_store)
+{
+    enum { NODES = 5 };
+    struct err e = { 0 };
+    struct sim_cluster *c = sim_cluster_new(
+        &(struct sim_cluster_config){ .seed = 1, .nodes = NODES, .joiners = 2, .clients = 1 });
+    for (unsigned node = 0; node < NODES; node++) {
+        CHECK_OK(sim_cluster_start(c, node, &e), e);
+        sim_cluster_run(c, 5 * SECOND);
+    }
+    for (unsigned i = 0; i < 2 * NODES; i++) {
+        const char ns[] = { (char)('a' + i), '\0' }, *name = i < NODES ? "cas.scan" : "app.timers";
+        CHECK_EQ(run_for_namespace(c, i % NODES, name, ns), ERR_NOT_FOUND);
+        CHECK_EQ(run_for_namespace(c, i % NODES, "namespace.create", ns), ERR_OK);
+        CHECK_EQ(run_for_namespace(c, i % NODES, name, ns), ERR_OK);
+    }
+    sim_cluster_free(c);
+}
+
 TEST_MAIN()
