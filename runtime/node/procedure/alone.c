@@ -263,7 +263,7 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
     if (recorded != NULL && recorded->is_repeat) {
         procedure_answer_repeat(alone_end(a), rc, recorded->value, recorded->hlc);
     } else if (recorded != NULL) {
-        if (a->call->is_unstored)
+        if (a->call->is_unstored && !a->call->last.is_read_only)
             procedure_keep_unstored(a->call);
         a->call->wait.is_ahead &= a->commit.ops.written.count == 0; /* writes wake the waiters */
         procedure_answer(alone_end(a), recorded->hlc);
@@ -365,8 +365,6 @@ static void commit(struct procedure_alone *a)
                               ? buf_bytes(&c->last.result)
                               : procedure_recorded_result(&a->stage, c, /* writes */ false);
     assert(a->state == COMMITTING);
-    c->is_unstored = c->id[0] != 0 && !c->last.is_read_only && a->view.draft != NULL &&
-                     !procedure_may_store_result(c, a->view.draft, &a->commit.ops.written);
     m->namespace_id = c->ns;
     m->context =
         c->id[0] != 0 && !c->last.is_read_only ? c->message->context : PB_NEW(&a->memory, Context);
@@ -519,9 +517,12 @@ static bool needs_other_try(struct procedure_alone *a)
 
 static void deliver(struct procedure_alone *a)
 {
-    const struct procedure_call *c = a->call;
+    struct procedure_call *c = a->call;
     uint64_t snapshot = a->view.snapshot;
     procedure_view_count(&a->view);
+    /* An Idempotency-Key keeps the result of a call that only reads, too. */
+    c->is_unstored = c->id[0] != 0 && a->view.draft != NULL &&
+                     !procedure_may_store_result(c, a->view.draft, &a->commit.ops.written);
     if (a->stage.lacks_time) {
         fail(a, ERR_SERVER_IS_BUSY, PROCEDURE_NO_TIME);
     } else if (c->home.len == 0 || c->last.kind != PROCEDURE_RESULT || snapshot != 0) {
