@@ -15,10 +15,10 @@ push_policy() { "$f" policy push "$tmp/policy" --no-preview; }
 push_app() {
     echo "return require('flotilla.tables').define { people = { key = { 'tenant', 'id' }, indexes = { $1 },
       fields = { tenant = 'string', id = 'integer', email = 'string', phone = 'string' } } }" >"$app/tables.lua"
-    until_does crm app push "$app" # at first the node may not know the namespace
+    run 0 crm app push "$app"
 }
-# post PATH KEY BODY
-post() { curl -sS --noproxy '*' "http://127.0.0.1:$http_port/v1/$1?namespace=crm" -H "Idempotency-Key: $2" --json "$3"; }
+# post PATH KEY BODY [PARAMETERS]
+post() { curl -sS --noproxy '*' "http://127.0.0.1:$http_port/v1/$1?namespace=crm${4-}" -H "Idempotency-Key: $2" --json "$3"; }
 has_secret() { { grep -rlsaF secret- "$tmp/$1" || true; } | grep .; }
 is_placed() {
     run 0 has_secret 2
@@ -29,14 +29,19 @@ procedure() { echo "local people = require('tables').people return function(tx, 
 procedure add "local tenant, from, to, text = ...
   for id = from, to do people:put(tx, { tenant = tenant, id = id, email = text .. id, phone = text }) end"
 procedure show "return tx:add('count', 1), people:get(tx, 'acme', 1)"
-procedure find "local row = people.by_email:get(tx, 'acme', 'secret' .. '-1') tx:add('found', 1) return row"
+procedure find "local row = people.by_email:get(tx, 'acme', 'secret' .. '-1') return tx:add('found', 1), row"
+procedure bump "local row = people:get(tx, 'acme', 1) return tx:add('bumps', 1), row"
+for kind in read_only snapshot; do
+    echo "return { $kind = true, run = function(tx) return tx:get('count'), require('tables').people:get(tx, 'acme', 1) end }" \
+        >"$app/procedures/$kind.lua"
+done
 procedure start "require('flotilla.jobs').start(tx, 'copy', { prefix = 'count', each = 'copy' })"
 procedure copy "local row = people:get(tx, 'acme', 1) row.id = 0 people:insert(tx, row)"
 procedure reason "return require('flotilla.jobs').get(tx, 'copy').reason"
 by_email="by_email = { 'tenant', 'email', unique = true }"
 echo "return { prefer_replica = function(store) return store.id == 1 end }" >"$tmp/policy/rules/home.lua"
 run 0 push_policy
-run 0 "$f" namespace create crm --mode txn
+run 0 "$f" namespace create crm --mode txn --history 300s
 
 case_of 'a new rule must cover an index that is replaced but still written'
 push_app "by_email = { 'email', unique = true }"
@@ -59,13 +64,23 @@ says secret-1
 is_placed
 
 case_of 'the records of HTTP'
-for name in show find; do
-    until_says secret-1 post "call/$name" "$name" '[]'
-    run 0 post "call/$name" "$name" '[]'
-    says RESULT_LOST
-done
+until_says secret-1 post call/show show '[]'
+run 0 post call/show show '[]'
+says RESULT_LOST
 run 0 crm kv get count
 says 2
+for name in bump find; do # their first key is under the rule
+    until_says secret-1 post "call/$name" "$name" '[]'
+    run 0 post "call/$name" "$name" '[]'
+    says '[1,{'
+    says secret-1
+done
+for name in read_only snapshot; do
+    until_says secret-1 post "call/$name" "$name" '[]' '&home=count'
+    run 0 post "call/$name" "$name" '[]' '&home=count'
+    says RESULT_LOST
+done
+is_placed
 run 0 crm kv put eu/anna secret-anna
 run 0 post txn outside '{"reads": [{"key": "eu/anna"}], "writes": [{"add": "count"}, {"add": "eu/count"}]}'
 says 'begin the writes with a key under that rule'

@@ -1,6 +1,7 @@
 #include "steps.h"
 
 #include "access/access.h"
+#include "base/array.h"
 #include "base/codec.h"
 #include "base/digest.h"
 #include "base/must.h"
@@ -12,6 +13,7 @@
 #include "net/status.h"
 #include "procedure/procedures.h"
 #include "proto/txnpb.h"
+#include "storage/state.h"
 #include "txn/entries.h"
 
 enum {
@@ -23,10 +25,21 @@ enum {
 };
 
 #define NOT_KEPT                                                                                   \
-    "; its result was not kept, because of a hard rule: give such calls a `home` under that rule"
+    "; its result was not kept, because of a hard rule: let such calls use a key under it first"
 
 /* The fields of a record or pointer. They are stored: never reuse a number. */
-enum { FINGERPRINT = 1, CLIENT, SEQ, IS_SHARED, EXTRA, RESULTS, DELETED, RESPONSE, POINTS_TO };
+enum {
+    FINGERPRINT = 1,
+    CLIENT,
+    SEQ,
+    IS_SHARED,
+    EXTRA,
+    RESULTS,
+    DELETED,
+    RESPONSE,
+    POINTS_TO,
+    REPLY_AT
+};
 
 static void set_buf(struct buf *to, struct bytes bytes)
 {
@@ -390,23 +403,40 @@ static void put_row(uint32_t ns, const struct buf *key, const struct buf *value,
                       .n_checks = version != NULL, .writes = &w, .n_writes = 1));
 }
 
+static struct bytes home_of(const struct http_steps *s)
+{
+    return pb_last(s->extra.len > 0 ? buf_bytes(&s->extra) : s->request, PB_CALL_REQUEST_KEY).bytes;
+}
+
+enum place { IN_RECORD, BESIDE_HOME, NOWHERE };
+
+/* Returns where the hard rules allow the response. */
+static enum place place_response(const struct http_steps *s, const struct http_moment *now)
+{
+    struct bytes response = buf_bytes(&s->response);
+    if (s->data->op != DATA_CALL ||
+        !procedure_result_has_data(pb_last(response, PB_CALL_RESPONSE_RESULT).bytes))
+        return IN_RECORD;
+    if (pb_last(response, PB_CALL_RESPONSE_IS_UNSTORED).value != 0)
+        return NOWHERE;
+    return may_record(s, now, home_of(s))  ? IN_RECORD
+           : s->record_ns != s->pointer.ns ? BESIDE_HOME
+                                           : NOWHERE;
+}
+
 /* Appends the response for repeats: without the result of a call, if that must not be in the record. */
 static void put_response(const struct http_steps *s, const struct http_moment *now, struct buf *out)
 {
-    struct bytes response = buf_bytes(&s->response),
-                 home = pb_last(s->extra.len > 0 ? buf_bytes(&s->extra) : s->request,
-                                PB_CALL_REQUEST_KEY)
-                            .bytes;
+    struct bytes response = buf_bytes(&s->response);
     err_t rc = net_status_of(response).code;
     struct buf status = { 0 };
-    if (s->data->op == DATA_CALL &&
-        procedure_result_has_data(pb_last(response, PB_CALL_RESPONSE_RESULT).bytes) &&
-        (pb_last(response, PB_CALL_RESPONSE_IS_UNSTORED).value != 0 || !may_record(s, now, home)))
+    if (place_response(s, now) != IN_RECORD)
         must(net_status_append(&status, rc == ERR_OK ? ERR_RESULT_LOST : rc,
                                rc == ERR_OK ? "the call was done: do not call it again" NOT_KEPT
                                             : "nothing was done" NOT_KEPT,
                                /* backoff_ms */ 0));
     pb_append_bytes(out, RESPONSE, status.len > 0 ? buf_bytes(&status) : response);
+    pb_append_bytes(out, REPLY_AT, buf_bytes(&s->reply_key));
     buf_free(&status);
 }
 
@@ -473,7 +503,11 @@ static enum http_step take_record(struct http_steps *s, const struct http_moment
     s->data->deleted = pb_last(record, DELETED).value;
     if (s->response.len > 0) {
         net_once_release(&s->hold, /* is_needed */ false);
-        return HTTP_STEP_DONE;
+        set_buf(&s->reply_key, pb_last(record, REPLY_AT).bytes);
+        if (s->reply_key.len == 0)
+            return HTTP_STEP_DONE;
+        s->state = STEP_LOOK_AT_REPLY;
+        return HTTP_STEP_NEXT;
     }
     uint64_t before = pb_last(record, SEQ).value - 1, client = pb_last(record, CLIENT).value;
     if (client == 0 || before == UINT64_MAX) {
@@ -518,6 +552,44 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
         net_once_hold_newest(&s->hold);
     s->state = STEP_SEND;
     return HTTP_STEP_NEXT;
+}
+
+/* ---- A reply beside the home ---- */
+
+/* `stamp`, of the call, tells its row from those of other uses of the idempotency key. */
+static void begin_reply(struct http_steps *s, uint64_t stamp)
+{
+    uint8_t ns[4];
+    store_u32_be(ns, s->data->ns);
+    must_append(&s->reply_key, bytes_from(ns, sizeof ns));
+    must_append(&s->reply_key, home_of(s));
+    must_append(&s->reply_key, bytes_from("", 1));
+    must_append(&s->reply_key, buf_bytes(&s->pointer.key));
+    must_printf(&s->reply_key, "\n%llx", (unsigned long long)stamp);
+    s->state = STEP_RECORD_REPLY;
+}
+
+/* Without the row, the response in the record counts. */
+static enum http_step answer_for_reply(struct http_steps *s, const struct http_moment *now,
+                                       struct bytes response)
+{
+    err_t rc = net_status_of(response).code;
+    if (net_once_is_passing(rc) && now->may_retry)
+        return HTTP_STEP_RETRY;
+    if (s->state == STEP_RECORD_REPLY) {
+        if (rc != ERR_OK && rc != ERR_UNDETERMINED)
+            buf_clear(&s->reply_key);
+        s->state = STEP_RECORD;
+        return HTTP_STEP_NEXT;
+    }
+    struct bytes row = pb_last(response, PB_TXN_READ_RESPONSE_ROWS).bytes;
+    if (rc != ERR_OK)
+        wrap_error(s, ERR_UNDETERMINED,
+                   "the result cannot be read now: repeat the call with the same Idempotency-Key",
+                   response);
+    else if (row.len > 0)
+        set_buf(&s->response, pb_last(row, PB_TXN_ROW_VALUE).bytes);
+    return HTTP_STEP_DONE;
 }
 
 /* ---- The pointer ---- */
@@ -612,12 +684,24 @@ static struct net_once_response read_response(const struct http_steps *s, err_t 
     };
 }
 
-/* The record has the home, and the key of an index entry has values. But any key can be a home. */
+/* Returns the first key that has the rules of `key`, which must have some. */
+static struct bytes start_of_rules(const struct pd_boundaries *b, uint32_t ns, struct bytes key)
+{
+    size_t after = array_search(i, b->count, storage_key_compare(ns, key, b->items[i].from) >= 0);
+    assert(after > 0);
+    struct bytes from = b->items[after - 1].from;
+    return storage_key_compare(ns, BYTES(""), from) < 0
+               ? bytes_from(from.data + sizeof ns, from.len - sizeof ns)
+               : BYTES("");
+}
+
+/* The record has the home, and the key of an index entry has values. But any key under its rules can be a home. */
 static void put_home(struct http_steps *s, const struct http_moment *now, struct bytes home)
 {
     struct buf other = { 0 };
     bool has_other = !may_record(s, now, home) &&
-                     txn_make_stand_in(home, /* region_start */ BYTES(""), s->once.seq, &other);
+                     txn_make_stand_in(home, start_of_rules(now->boundaries, s->data->ns, home),
+                                       s->once.seq, &other);
     pb_append_item(&s->extra, PB_CALL_REQUEST_KEY, has_other ? buf_bytes(&other) : home);
     buf_free(&other);
 }
@@ -672,6 +756,8 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
         next == NET_ONCE_WAITS)
         return give_up(s);
     s->state = STEP_RECORD;
+    if (place_response(s, now) == BESIDE_HOME)
+        begin_reply(s, r.stamp);
     return HTTP_STEP_NEXT;
 }
 
@@ -685,11 +771,16 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
         put_pointer(s, out);
         return NET_TXN;
     }
-    if (s->state <= STEP_LOOK) {
+    if (s->state == STEP_RECORD_REPLY) {
+        put_row(s->record_ns, &s->reply_key, &s->response, /* version */ NULL, out);
+        return NET_TXN;
+    }
+    if (s->state <= STEP_LOOK || s->state == STEP_LOOK_AT_REPLY) {
         bool is_pointer = s->state == STEP_LOOK_AT_POINTER;
-        const struct buf *key = is_pointer              ? &s->pointer.row
-                                : s->state == STEP_LOOK ? &s->record_key
-                                                        : &s->pointer.other;
+        const struct buf *key = is_pointer                       ? &s->pointer.row
+                                : s->state == STEP_LOOK          ? &s->record_key
+                                : s->state == STEP_LOOK_AT_REPLY ? &s->reply_key
+                                                                 : &s->pointer.other;
         PB_ENCODE(out, PB(KeyRequest, .namespace_id = is_pointer ? s->pointer.ns : s->record_ns,
                           .key = to_pb(buf_bytes(key))));
         return NET_TXN_READ;
@@ -747,6 +838,7 @@ enum http_step http_steps_answer(struct http_steps *s, const struct http_moment 
     enum http_step step = s->data->op == DATA_DELETE_RANGE
                               ? answer_for_range(s, now, response, &arena)
                           : http_steps_is_for_pointer(s) ? answer_for_pointer(s, now, response)
+                          : s->state > STEP_RECORD       ? answer_for_reply(s, now, response)
                           : http_steps_is_for_record(s)  ? answer_for_record(s, now, response)
                           : s->state == STEP_READ        ? answer_for_read(s, now, response, &arena)
                                                          : answer_for_request(s, now, response);
@@ -765,6 +857,7 @@ void http_steps_free(struct http_steps *s)
     buf_free(&s->pointer.row);
     buf_free(&s->pointer.other);
     buf_free(&s->record_key);
+    buf_free(&s->reply_key);
     buf_free(&s->extra);
     buf_free(&s->response);
     buf_free(&s->read.next_key);

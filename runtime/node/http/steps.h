@@ -18,7 +18,8 @@
  * 4. A number is acknowledged only when it has left the record. So a copy that finds it expired looks there again.
  *
  * The key of a record begins with the request's first key, so that rules keep both in one place
- * (lua/lib/rules/records.lua). It gets no values of keys that have further rules.
+ * (lua/lib/rules/records.lua). It gets no values of keys that have further rules. If the home of a call is such a key,
+ * its *reply* is a row that begins with the home. RECORD_REPLY writes that before RECORD, and a repeat reads it.
  *
  * Another request with the same idempotency key may have another first key. To refuse it,
  * a *pointer* to the record is stored under the idempotency key alone, before LOOK:
@@ -67,6 +68,7 @@ struct http_steps {
     } pointer;
 
     struct buf record_key;
+    struct buf reply_key; /* empty: the reply has no row of its own */
     enum {
         STEP_POINT,
         STEP_LOOK_AT_POINTER,
@@ -76,7 +78,9 @@ struct http_steps {
         STEP_FIND_HOME,
         STEP_CLAIM,
         STEP_SEND,
-        STEP_RECORD
+        STEP_RECORD,
+        STEP_RECORD_REPLY,
+        STEP_LOOK_AT_REPLY
     } state;
     struct buf extra;     /* further fields of `request`: checks of the reads, deletes, the home */
     struct buf response;  /* for http_data_answer(), after HTTP_STEP_DONE */
@@ -124,13 +128,13 @@ static inline bool http_steps_is_for_pointer(const struct http_steps *s)
 /* True if the message is about the record, so that it needs the node's rights instead of the client's. */
 static inline bool http_steps_is_for_record(const struct http_steps *s)
 {
-    return s->state <= STEP_LOOK || s->state == STEP_CLAIM || s->state == STEP_RECORD;
+    return s->state <= STEP_LOOK || s->state == STEP_CLAIM || s->state >= STEP_RECORD;
 }
 /* True if the message changes nothing, so that its response may be replaced by SERVER_IS_BUSY. */
 static inline bool http_steps_is_read(const struct http_steps *s)
 {
     return !http_data_writes(s->data->op) || s->state == STEP_LOOK || s->state == STEP_READ ||
-           s->state == STEP_LOOK_AT_POINTER;
+           s->state == STEP_LOOK_AT_POINTER || s->state == STEP_LOOK_AT_REPLY;
 }
 /* True if the request may have written something, so that it must not simply be refused. */
 static inline bool http_steps_have_effect(const struct http_steps *s)
