@@ -28,6 +28,10 @@ int flotilla_scan_items(struct flotilla *db, uint32_t ns, const struct flotilla_
 /* Like flotilla_scan_next(), for any scan. No NUL follows the bytes. */
 bool flotilla_scan_next_item(struct flotilla_scan *scan, struct flotilla_item *item,
                              struct flotilla_error *error);
+/* For a caller that merges scans, while flotilla_scan_ready() is false: returns the key at which the next page begins,
+ * which is valid until that is fetched; and fetches just that page, which may have no row. */
+struct flotilla_bytes flotilla_scan_page_key(const struct flotilla_scan *scan);
+int flotilla_scan_fetch_page(struct flotilla_scan *scan, struct flotilla_error *error);
 
 /* flotilla_delete_range() or, with `cas`, flotilla_cas_delete_range(). Calls `goes_on` after each batch, with the
  * number of deleted keys so far, and ends with FLOTILLA_CANCELLED if that returns false. `goes_on` may be NULL. */

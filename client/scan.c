@@ -181,7 +181,7 @@ struct page_call {
     struct flotilla_scan *scan;
 };
 
-/* Called with the response to a page request of fetch_page(): stores the page, and ends the wait. */
+/* Called with the response to a request of flotilla_scan_fetch_page(): stores the page, and ends the wait. */
 static void finish_call(struct client_op *op, const struct client_reply *reply)
 {
     struct page_call *c = op->user;
@@ -192,8 +192,7 @@ static void finish_call(struct client_op *op, const struct client_reply *reply)
         client_wait_end(&c->wait, reply->code, reply->backoff_ms, reply->message);
 }
 
-/* Requests the next page and waits for it. */
-static int fetch_page(struct flotilla_scan *s, struct flotilla_error *error)
+int flotilla_scan_fetch_page(struct flotilla_scan *s, struct flotilla_error *error)
 {
     if (s->done != NULL)
         return client_error(error, FLOTILLA_FAILED_PRECONDITION,
@@ -362,6 +361,12 @@ struct bytes client_scan_next_key(const struct flotilla_scan *s)
     return buf_bytes(s->reverse ? &s->end : &s->start);
 }
 
+struct flotilla_bytes flotilla_scan_page_key(const struct flotilla_scan *s)
+{
+    struct bytes key = client_scan_next_key(s);
+    return flotilla_bytes(key.data, key.len);
+}
+
 /* Like flotilla_scan_next(), but returns the row as it is encoded. */
 static bool next_message(struct flotilla_scan *s, struct bytes *ret, struct flotilla_error *error)
 {
@@ -380,7 +385,7 @@ static bool next_message(struct flotilla_scan *s, struct bytes *ret, struct flot
             return true;
         }
         /* The page has no more rows: the scan ends if it was the last page, or if the next one cannot be fetched. */
-        if ((s->begun && !s->more) || fetch_page(s, error) != FLOTILLA_OK)
+        if ((s->begun && !s->more) || flotilla_scan_fetch_page(s, error) != FLOTILLA_OK)
             return false;
     }
     return false;

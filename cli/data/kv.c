@@ -556,8 +556,7 @@ static int print_rows(struct cli *cli, struct kv_scan *scan, const struct kv_ran
     struct show_rows rows;
     struct flotilla_error error = { 0 };
     const struct flotilla_row *row;
-    bool over_limit = false, is_only_versioned = scan->raw.scan == NULL,
-         is_mixed = !is_only_versioned && scan->versioned.has_row && cli->format != CLI_RAW;
+    bool over_limit = false, is_only_versioned = scan->raw.scan == NULL;
     show_rows_begin(&rows, cli, r->coding, SCAN_CUT);
     while ((row = kv_scan_next(scan, &error)) != NULL &&
            !(over_limit = limit != 0 && rows.count == limit)) {
@@ -567,10 +566,8 @@ static int print_rows(struct cli *cli, struct kv_scan *scan, const struct kv_ran
             value_set_u64(v, "version", row->version);
         if (!r->range.keys_only)
             value_put_bytes(value_set(v, "value"), from_client(row->value));
-        if (is_mixed && scan->returned == &scan->versioned)
+        if (!is_only_versioned && scan->returned == &scan->versioned && cli->format != CLI_RAW)
             value_set_u64(v, "version", row->version);
-        else if (is_mixed && cli->format == CLI_TABLE)
-            value_set_text(v, "version", "");
     }
     return end_rows(&rows, over_limit, &error);
 }
@@ -823,6 +820,7 @@ const struct cli_command cli_kv_commands[] = {
     { .name = "kv scan",
       .arguments = "",
       .summary = "list keys in their order",
+      .columns = "key value version", /* print_rows() chooses their order */
       .detail =
           "Tables cut values after 80 bytes; the other formats are exact. Each page shows one moment; only in a snapshot\n"
           "the whole scan does. Versioned keys show their versions; in raw output only with --cas.\n" AT_DETAIL,

@@ -55,7 +55,17 @@ int kv_has_two_key_spaces(struct cli *cli, struct flotilla_range range, bool *re
 
 static void advance(struct kv_scan_side *side, struct flotilla_error *error)
 {
-    side->has_row = error->code == FLOTILLA_OK && flotilla_scan_next(side->scan, &side->row, error);
+    if (error->code == FLOTILLA_OK && side->state != KV_AT_ROW)
+        (void)flotilla_scan_fetch_page(side->scan, error);
+    side->state = KV_ENDED;
+    if (error->code != FLOTILLA_OK)
+        return;
+    if (!flotilla_scan_ready(side->scan)) {
+        side->state = KV_AT_PAGE;
+        side->row.key = flotilla_scan_page_key(side->scan);
+    } else if (flotilla_scan_next(side->scan, &side->row, error)) {
+        side->state = KV_AT_ROW;
+    }
 }
 
 int kv_scan_open(struct kv_scan *s, struct cli *cli, const struct flotilla_range *range,
@@ -89,18 +99,23 @@ int kv_scan_open(struct kv_scan *s, struct cli *cli, const struct flotilla_range
     return error->code;
 }
 
+static struct kv_scan_side *side_behind(struct kv_scan *s)
+{
+    if (s->raw.state == KV_ENDED || s->versioned.state == KV_ENDED)
+        return s->raw.state == KV_ENDED ? &s->versioned : &s->raw;
+    struct flotilla_bytes a = s->raw.row.key, b = s->versioned.row.key;
+    int order = bytes_compare(bytes_from(a.data, a.len), bytes_from(b.data, b.len));
+    return (s->reverse ? order >= 0 : order <= 0) ? &s->raw : &s->versioned;
+}
+
 const struct flotilla_row *kv_scan_next(struct kv_scan *s, struct flotilla_error *error)
 {
-    if (s->returned != NULL)
-        advance(s->returned, error);
-    bool is_raw = s->raw.has_row;
-    if (is_raw && s->versioned.has_row) {
-        struct flotilla_bytes a = s->raw.row.key, b = s->versioned.row.key;
-        int order = bytes_compare(bytes_from(a.data, a.len), bytes_from(b.data, b.len));
-        is_raw = s->reverse ? order >= 0 : order <= 0;
-    }
-    s->returned = is_raw ? &s->raw : &s->versioned;
-    return error->code == FLOTILLA_OK && s->returned->has_row ? &s->returned->row : NULL;
+    do {
+        if (s->returned != NULL)
+            advance(s->returned, error);
+        s->returned = side_behind(s);
+    } while (error->code == FLOTILLA_OK && s->returned->state == KV_AT_PAGE);
+    return error->code == FLOTILLA_OK && s->returned->state == KV_AT_ROW ? &s->returned->row : NULL;
 }
 
 void kv_scan_close(struct kv_scan *s)

@@ -21,12 +21,17 @@ void kv_range_free(struct kv_range *r);
 int kv_has_two_key_spaces(struct cli *cli, struct flotilla_range range, bool *ret,
                           struct flotilla_error *error);
 
-/* A scan of raw keys, versioned keys or both, in key order. Of two keys with one name, the raw one comes first. */
+/* A scan of raw keys, versioned keys or both, in key order. Of two keys with one name, the raw one comes first.
+ * A key space is read only as far as the other has got, so an empty one costs no requests to later regions. */
 struct kv_scan {
     struct kv_scan_side {
         struct flotilla_scan *scan; /* NULL: this key space is not read */
         struct flotilla_row row;
-        bool has_row;
+        enum {
+            KV_ENDED,
+            KV_AT_ROW,
+            KV_AT_PAGE
+        } state; /* KV_AT_PAGE: `row` has only the page's first key */
     } raw, versioned;
     struct kv_scan_side *returned; /* whose row the caller has got */
     bool reverse;
@@ -34,7 +39,7 @@ struct kv_scan {
 
 enum kv_kinds { KV_RAW = 1, KV_VERSIONED = 2, KV_BOTH = 3 };
 
-/* Reads the first row of each key space. `snapshot` 0: none. The caller closes `s`, also after an error. */
+/* Reads the first page of each key space. `snapshot` 0: none. The caller closes `s`, also after an error. */
 int kv_scan_open(struct kv_scan *s, struct cli *cli, const struct flotilla_range *range,
                  enum kv_kinds kinds, uint64_t snapshot, bool reverse,
                  struct flotilla_error *error);

@@ -33,6 +33,24 @@ for mode in strong hash eventual; do
     shows 'job job0' --prefix job
 done
 
+case_of 'a scan merges both kinds of keys, and reads no region beyond its limit'
+mode=merged
+until_does "$f" namespace create merged
+for key in a b c q; do run 0 kv put $key v; done
+for key in q z; do run 0 kv cas $key --expect 0 v; done
+for key in f m q t; do until_does "$f" region split -n merged $key; done
+shows 'a b c q q z'
+shows 'z q q c b a' --reverse
+run 0 kv scan
+says 'key  value  version'
+versioned_scans() {
+    for node in 1 2 3; do "$f" metrics --prefix flotilla_requests_total -o raw -e "127.0.0.1:${cluster_ports[node]}"; done |
+        awk '/CasScan/ { sum += $NF } END { print sum + 0 }'
+}
+before=$(versioned_scans)
+shows 'a b' --limit 2
+run 0 test "$before" -ge 5 -a $(($(versioned_scans) - before)) -le 3
+
 case_of 'versioned keys, and mistakes'
 mode='hash'
 for key in a/1 a/2 b; do run 0 kv cas $key --expect 0 v; done

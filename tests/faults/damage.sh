@@ -121,7 +121,7 @@ run 3 "$f" kv get -n orders k01000
 errs 'has cost this store the keys ["k009'
 run 3 "$f" kv put -n orders k01000 new
 run 3 "$f" kv dump -n orders
-[[ -z $out || $out = *'{"incomplete":true}' ]] || failed 'a dump that has failed looks whole'
+[[ -z $out || $out = *'"dump":"begin"'* && $out != *'"dump":"end"'* ]] || failed 'a dump that has failed looks whole'
 run 3 "$f" backup create "$tmp/incomplete"
 
 case_of 'the lost keys come back from a backup, as the manual says'
