@@ -451,9 +451,10 @@ container(command, 'latency', {
 })
 
 -- A write is on a majority of its replicas before it is answered, so there is nothing to wait for.
-commands.group 'generic'('wait', { arity = 3, flags = 'noscript', keys = {} }, function(_, args)
+commands.group 'generic'('wait', { arity = 3, flags = 'noscript', keys = {} }, function(call, args)
   parse.at_least(args[3], 0, 'ERR timeout is negative')
-  return resp.integer(math.max(parse.integer(args[2]), 0))
+  local wanted = math.max(parse.integer(args[2]), 0)
+  return resp.integer(call.session.replicas or wanted)
 end)
 
 -- ---- Sentinel ----

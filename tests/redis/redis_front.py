@@ -303,6 +303,11 @@ def test_sentinels_list_each_other() -> None:
     has(Client(GATEWAY).pipeline("SELECT 1", "SENTINEL masters")[1], "does not exist")
 
 
+def test_wait_counts_the_replicas_that_have_each_write() -> None:
+    for node in 1, GATEWAY:
+        until(lambda: Client(node)("WAIT 2 0") == 1)
+
+
 def test_what_clients_ask_at_the_start() -> None:
     c = Client()
     same(c("HELLO 3 AUTH default any SETNAME me")[:2], ["server", "redis"])

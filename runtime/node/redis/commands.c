@@ -348,7 +348,7 @@ static const struct redis_command own[] = {
     OWN("function", 0, REDIS_NEEDS_VERSION, NULL),
     OWN("fcall", 0, REDIS_IS_FCALL, NULL),
     OWN("fcall_ro", 0, REDIS_IS_FCALL, NULL),
-    OWN("wait", 0, REDIS_READS, NULL),
+    OWN("wait", 0, REDIS_READS | REDIS_NEEDS_REPLICAS, NULL),
 };
 
 void redis_commands_init(struct node_redis *r)

@@ -40,6 +40,8 @@ struct node_redis {
     struct redis_database {
         struct bytes name; /* in the node's config */
         uint32_t ns;       /* 0: not looked up yet */
+        uint32_t replicas; /* for WAIT, valid until `replicas_until` by env_now() */
+        uint64_t replicas_until;
     } databases[REDIS_DATABASES_MAX];
     uint32_t database_count;
     struct redis_spread *spreads; /* for each database; NULL: the node does not listen */
@@ -412,9 +414,10 @@ enum redis_flag {
     REDIS_HAS_SHA1 = 256,
     REDIS_ALL_DATABASES = 512,
     REDIS_WATCHES = 1024,
-    REDIS_IN_PARTS = 2048,      /* each of its calls has an effect that others see */
-    REDIS_NEEDS_VERSION = 4096, /* session.version, which scripts and facts have anyway */
-    REDIS_MAY_SHARE = 1 << 14,  /* a call with the commands of other connections */
+    REDIS_IN_PARTS = 2048,          /* each of its calls has an effect that others see */
+    REDIS_NEEDS_VERSION = 4096,     /* session.version, which scripts and facts have anyway */
+    REDIS_NEEDS_REPLICAS = 1 << 13, /* session.replicas */
+    REDIS_MAY_SHARE = 1 << 14,      /* a call with the commands of other connections */
     REDIS_IS_GET = 1 << 15,
     REDIS_IS_FCALL = 1 << 24,
 };

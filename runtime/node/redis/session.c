@@ -4,6 +4,9 @@
 #include "base/codec.h"
 #include "base/hlc.h"
 #include "base/msgpack.h"
+#include "base/must.h"
+#include "cluster/routes.h"
+#include "pd/report.h"
 #include "txn/limits.h"
 
 /* A list or a map whose count is known only at its end. */
@@ -154,6 +157,44 @@ static uint64_t watched_until_ms(const struct redis_conn *c)
     return c->multi.watched_at_ms + (ns != NULL ? ns->mode.retention_s * UINT64_C(500) : 0);
 }
 
+/* Returns the smallest number of voters among the regions of a namespace; 0: this node does not know them all. */
+static uint32_t fewest_voters(struct node *n, uint32_t ns)
+{
+    struct buf key = { 0 };
+    struct kv_route route;
+    struct pd_report report;
+    uint32_t fewest = UINT32_MAX, next_ns = ns;
+    while (fewest > 0 && next_ns == ns) {
+        uint32_t voters = 0;
+        if (node_routes_find_row(n, ns, buf_bytes(&key), &route) &&
+            pd_report_read_region(route.region, &report, NULL) == ERR_OK) {
+            for (size_t i = 0; i < report.region.peer_count; i++)
+                voters += !report.region.peers[i].learner;
+            if (!take_u32_be(&route.end, &next_ns))
+                next_ns = ns + 1;
+            else if (next_ns == ns && bytes_compare(route.end, buf_bytes(&key)) <= 0)
+                voters = 0;
+            buf_clear(&key);
+            must_append(&key, route.end);
+        }
+        fewest = voters < fewest ? voters : fewest;
+    }
+    buf_free(&key);
+    return fewest;
+}
+
+/* Returns how many replicas besides the leader have each answered write of the database. */
+static uint32_t sure_replicas(struct redis_conn *c)
+{
+    struct redis_database *database = &c->owner->databases[c->session.database];
+    uint64_t now = env_now(c->owner->env);
+    if (now >= database->replicas_until) {
+        database->replicas = fewest_voters(c->owner->node, c->call.ns) / 2;
+        database->replicas_until = now + SECOND;
+    }
+    return database->replicas;
+}
+
 void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned flags, struct buf *out)
 {
     enum { RUNS_SCRIPTS = REDIS_HAS_SOURCE | REDIS_HAS_SHA1 | REDIS_IS_FCALL };
@@ -177,6 +218,8 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
     put_rights(&session, redis_user(c), c->call.ns);
     if ((flags & (RUNS_SCRIPTS | REDIS_NEEDS_FACTS | REDIS_NEEDS_VERSION)) != 0)
         msgpack_put_uint(add_entry(&session, "version"), STORAGE_VERSION);
+    if ((flags & REDIS_NEEDS_REPLICAS) != 0)
+        msgpack_put_uint(add_entry(&session, "replicas"), sure_replicas(c));
     if ((flags & RUNS_SCRIPTS) != 0)
         put_channels(&session, c->owner, redis_user(c));
     if ((flags & (RUNS_SCRIPTS | REDIS_ALL_DATABASES)) != 0 && c->owner->database_count > 1) {

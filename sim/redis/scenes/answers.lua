@@ -13,7 +13,7 @@ local function item(at, expected)
 end
 
 local COMMANDS = {
-  { 'eChO x', 'x' }, { 'SELECT 0', 'OK' }, { 'SELECT 1', ERR }, { 'WAIT 2 0', 2 }, { 'AUTH a b c', ERR },
+  { 'eChO x', 'x' }, { 'SELECT 0', 'OK' }, { 'SELECT 1', ERR }, { 'WAIT 9 0', between(0, 4) }, { 'AUTH a b c', ERR },
   { 'ACL WHOAMI', 'default' }, { 'LATENCY LATEST', {} }, { 'LATENCY HISTOGRAM', {} }, { 'CLIENT TRACKING ON', ERR }, { 'BGSAVE', ERR },
   { 'SCRIPT KILL', { err = 'NOTBUSY' } }, { 'FUNCTION KILL', { err = 'NOTBUSY' } }, { 'FUNCTION DUMP', like 'not supported' },
   { 'FUNCTION HELP', item(1, like '^FUNCTION') }, { 'FUNCTION DELETE', like 'wrong number of arguments' },
