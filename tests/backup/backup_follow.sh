@@ -94,6 +94,14 @@ run 0 "$f" backup list "$repo" -o json && says '"until"' && errs 'any moment fro
 run 1 "$f" restore "$repo" --at "$first" --key "$tmp/keys/backup.key" && errs 'cannot read'
 run 1 grep -r 987651 "$repo"
 
+case_of 'a moment has the pause of a namespace without an app'
+run 0 "$f" app pause -n cache
+moment=$(now)
+until_does has_reached "$moment"
+run 0 "$f" app resume -n cache
+run 0 "$f" restore "$repo" --at "$moment" -n cache --as cache-paused && errs '"cache-paused" is paused'
+run 0 "$f" namespace drop cache-paused --yes
+
 case_of 'a mistake is found, and undone'
 "$f" kv dump -n cache >"$tmp/cache"
 run 0 redis flushall

@@ -77,6 +77,11 @@ for round in 'at first' 'after a split and a restart'; do
     [ "$round" != 'at first' ] || { until_does "$f" region split -n old n && node_kill && node_start; }
 done
 
+case_of 'a backup keeps the pause of a namespace without an app'
+run 0 "$f" backup create "$tmp/copies.backup"
+run 0 "$f" restore "$tmp/copies.backup" -n old-cache --as older-cache && errs '"older-cache" is paused'
+run 0 "$f" namespace list && out=$(grep older-cache <<<"$out") && says 'timers, expiry'
+
 case_of 'the copy is resumed'
 run 0 "$f" app pause -n old
 run 0 "$f" kv get -n old a

@@ -73,13 +73,14 @@ function settings.app_text(app) return app.files and native.to_json { files = ap
 ---@return repository.Settings
 function settings.of_backup(head)
   local all = { users = head.users, policy = head.policy, scripts = head.scripts }
+  local pauses = head.policy ~= '' and cli.json(head.policy).pauses or {}
   for _, ns in ipairs(head.namespaces) do
     local app = ns.app ~= '' and cli.json(ns.app) or {}
     all['namespace:' .. ns.id] = native.to_json {
       id = ns.id, name = ns.name, mode = ns.mode, ['function'] = ns['function'], origin = ns.origin,
     }
     all['app:' .. ns.id] = settings.app_text(app)
-    all['options:' .. ns.id] = native.to_json { replicas = ns.replicas, still_ms = app.still_ms }
+    all['options:' .. ns.id] = native.to_json { replicas = ns.replicas, still_ms = app.still_ms or pauses[tostring(ns.id)] }
   end
   return all
 end
@@ -141,17 +142,17 @@ end
 ---@return table
 function settings.head(all, stamp)
   local head = { stamp = stamp, users = all.users, policy = all.policy, scripts = all.scripts, namespaces = {} }
-  if settings.lacking(all) then -- a head has no field for that
-    local revision = all.policy ~= '' and cli.json(all.policy) or {}
-    revision.lacking_namespace = settings.lacking(all)
-    head.policy = native.to_json(revision)
-  end
+  local revision, pauses = all.policy ~= '' and cli.json(all.policy) or {}, {}
   for _, ns in ipairs(settings.namespaces(all)) do
-    if ns.app ~= '' and ns.still_ms then ns.app = native.to_json { files = cli.json(ns.app).files, still_ms = ns.still_ms } end
+    pauses[tostring(ns.id)] = ns.still_ms
     head.namespaces[#head.namespaces + 1] = not ns.is_restoring and {
       id = ns.id, name = ns.name, mode = ns.mode, ['function'] = ns['function'], app = ns.app, replicas = ns.replicas,
       origin = ns.origin, cluster_version = ns.mode:find '^redis' and REDIS_CLUSTER_VERSION or 0,
     } or nil
+  end
+  if settings.lacking(all) or revision.pauses or next(pauses) then -- a head has no fields for these
+    revision.lacking_namespace, revision.pauses = settings.lacking(all), pauses
+    head.policy = native.to_json(revision)
   end
   return head
 end

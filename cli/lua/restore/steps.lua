@@ -11,6 +11,7 @@ local cli = require 'cli'
 local lock = require 'restore.lock'
 local marks = require 'restore.mark'
 local native = require 'repository.native'
+local policy = require 'restore.policy'
 local protection = require 'restore.protection'
 local stamps = require 'repository.stamps'
 local targets = require 'restore.targets'
@@ -47,7 +48,8 @@ end
 local function choose_pause(r, target)
   local app = target.source.app ~= '' and cli.json(target.source.app)
   if app and not (type(app) == 'table' and app.files) then cli.fail(cli.NO, 'an app in the backup is damaged') end
-  local still_ms = app and app.still_ms or nil ---@type number?
+  local pauses = policy.revision_of(r.backup.head).pauses or {}
+  local still_ms = app and app.still_ms or pauses[tostring(target.source.id)] ---@type number?
   if r.given.paused and (still_ms or 0) == 0 then still_ms = stamps.ms_of(r.backup.head.stamp) end
   target.still_ms = target.mode.kind == 'txn' and still_ms or nil
 end

@@ -51,7 +51,7 @@ local function lacks_rules(status, host)
   return status.awaits_consent or not has_rules
 end
 
---- Returns the policy that a restore must push, and the options of Redis.
+--- Returns the policy that a restore must push, the options of Redis, and in `pauses` the `still_ms` of paused namespaces by id.
 ---@param host kv.Host
 ---@return table
 local function read_policy(_, host)
@@ -64,6 +64,12 @@ local function read_policy(_, host)
   local placing = status.placing_rules or {}
   revision.lacking_rules = placing[1] and not revision.files and lacks_rules(status, host) and placing or nil
   revision.event_classes = status.event_classes ~= '' and status.event_classes or nil
+  for _, ns in ipairs(status.namespaces or {}) do
+    if ns.still_ms then
+      revision.pauses = revision.pauses or {}
+      revision.pauses[tostring(ns.id)] = ns.still_ms
+    end
+  end
   return revision
 end
 
