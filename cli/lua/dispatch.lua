@@ -71,6 +71,7 @@ stop the writers and type "finish". It exits with 0 only if Redis was quiet duri
     { name = 'mirror', doc = 'replace keys, and delete the surplus, which only Flotilla has, after a confirmation' },
     { name = 'merge', doc = 'replace keys, and keep those that only Flotilla has' },
     { name = 'drop-dangling', doc = 'leave out pending entries that are no longer in their stream' },
+    { name = 'one-master', doc = 'accept a node that has only some slots of a Redis Cluster; each master needs its own import' },
     { name = 'follow', doc = 'like --mirror, and keep copying changes until you finish' },
     { name = 'finish-file', argument = 'FILE', doc = 'with --follow, for scripts: finish when this file appears' },
     { name = 'yes', letter = 'y', doc = 'delete the surplus keys without asking' },

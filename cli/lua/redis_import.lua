@@ -106,7 +106,10 @@ function import.run(given, address)
   local connect = { source = servers.source(address, given), target = connect_target }
   local source, info = connect.source()
   local run = runs.new(source, info, target, given)
-  if run.state.is_cluster then cli.warn('%s is a node of a Redis Cluster: import each master, with --mirror or --follow', address) end
+  if run.state.is_cluster and not given.one_master and not (run.state.slots or ''):find '^ 0%-16383%s*$' then
+    cli.fail(cli.NO, '%s is a node of a Redis Cluster, and has only a part of its keys: import each master, with --one-master and '
+      .. '--mirror or --follow. Nothing was changed', address)
+  end
   if run.state.problem and not given.follow then -- which waits for its end
     run:doubt('problem', '%s %s, so it may lack recent writes', address, run.state.problem)
   end

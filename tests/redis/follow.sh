@@ -298,7 +298,7 @@ for tag in a b; do # in the slots 15495 and 3300
 done
 for step in '0 b' '1 a'; do
     from=${masters[${step% *}]}
-    follow
+    follow --one-master
     run 0 old del "{${step#* }}deleted"
     touch "$tmp/finish"
     ends_with 0

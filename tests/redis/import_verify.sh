@@ -241,7 +241,9 @@ run 0 redis-cli -p "$shard" cluster addslotsrange 0 8000
 run 0 redis-cli -p "$shard" config set cluster-require-full-coverage no
 until_says OK redis-cli -p "$shard" set '{b}kept' 1 # slot 3300
 on new 'flushdb; set {b}gone 1; set {a}theirs 1' # slot 15495
-run 1 "$f" redis import "127.0.0.1:$shard" --mirror --yes # no node tells whether it has {a}theirs
+run 1 "$f" redis import "127.0.0.1:$shard" --mirror --yes && errs 'with --one-master'
+run 0 new exists '{b}kept' && is 0
+run 1 "$f" redis import "127.0.0.1:$shard" --mirror --yes --one-master # no node tells whether it has {a}theirs
 run 0 new keys '*'
 is $'{a}theirs\n{b}kept'
 
