@@ -411,3 +411,24 @@ err_t storage_reload(struct storage *store, struct err *e)
     store_stage_leave(&store->applying);
     return rc;
 }
+
+err_t storage_find_results(struct storage *store, uint64_t region, uint32_t first, uint32_t last,
+                           uint32_t *ret, struct err *e)
+{
+    uint8_t start[RESULTS_KEY], end[RESULTS_KEY];
+    struct engine_iter *iter;
+    struct bytes key, value;
+    results_key(region, 0, start);
+    results_key(region, UINT64_MAX, end);
+    err_t rc = store->ops->scan(store->engine, ENGINE_SESSIONS, bytes_from(start, sizeof start),
+                                bytes_from(end, sizeof end), &iter, e);
+    if (rc != ERR_OK)
+        return rc;
+    for (*ret = 0; *ret == 0 && store->ops->iter_next(iter, &key, &value);) {
+        uint32_t ns = results_namespace(value);
+        *ret = ns >= first && ns <= last ? ns : 0;
+    }
+    rc = *ret == 0 ? store->ops->iter_error(iter, e) : ERR_OK;
+    store->ops->iter_close(iter);
+    return rc;
+}

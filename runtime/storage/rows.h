@@ -110,3 +110,8 @@ MUST_USE err_t storage_each_key(struct storage *store, const struct storage_rang
  * entries. Reads the whole range. */
 MUST_USE err_t storage_digest_range(struct storage *store, const struct storage_range *range,
                                     struct digest *ret, struct err *e);
+
+/* Sets `*ret` to a namespace in [first, last] that one of the region's recorded results names (apply/sessions.h); 0:
+ * there is none. Any thread may call it. It reads the disk. */
+MUST_USE err_t storage_find_results(struct storage *store, uint64_t region, uint32_t first,
+                                    uint32_t last, uint32_t *ret, struct err *e);

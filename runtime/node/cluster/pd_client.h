@@ -88,6 +88,8 @@ const struct storage_namespace *node_pd_client_namespace_by_id(const struct node
 /* Returns true if this node knows that the namespace was dropped. The other functions treat it as one that does not
  * exist. */
 bool node_pd_client_is_dropped(const struct node_pd_client *a, uint32_t id);
+/* Returns true if new log entries have placed commands (storage/command.h): a hard rule forbids a store. */
+bool node_pd_client_places(const struct node_pd_client *a);
 /* Returns the kind of a namespace's mode, which may be MODE_DROPPED. MODE_STRONG if the namespace is not known here. */
 enum mode_kind node_pd_client_mode(const struct node_pd_client *a, uint32_t id);
 /* Returns true if a change is in the file STORES. Otherwise makes that happen soon. `is_cached`: the cache has it. */

@@ -5,6 +5,7 @@
 #include "base/container.h"
 #include "base/digest.h"
 #include "base/duration.h"
+#include "pd/version.h"
 
 #define PROOF_NS   (3000 * MS)
 #define UNKNOWN_NS (10000 * MS) /* how long an unknown namespace is remembered */
@@ -143,4 +144,10 @@ bool node_pd_client_namespace_by_name(const struct node_pd_client *a, struct byt
         return false;
     *ret = *cached;
     return true;
+}
+
+bool node_pd_client_places(const struct node_pd_client *a)
+{
+    return node_pd_client_metadata(a)->admissions.newest != 0 &&
+           node_pd_client_version(a) >= PD_VERSION_PLACED;
 }

@@ -111,11 +111,13 @@ static bool has_key(const struct node *n, const struct command *c)
 }
 
 /* No rule covers a dropped namespace, so its regions may have any store once they are purged (drop/purge.h). A row must
- * not follow, such as a pending eventual write that a restart has brought back. Its sender soon knows of the drop. */
+ * not follow, such as a pending eventual write that a restart has brought back, nor the result of a call that only
+ * reads. Its sender soon knows of the drop. */
 static bool follows_drop(const struct node *n, const struct command *c)
 {
     return node_pd_client_is_dropped(n->pd_client, c->namespace_id) &&
-           (c->kind == COMMAND_EVENTUAL || has_key(n, c));
+           (c->kind == COMMAND_EVENTUAL || (c->kind == COMMAND_TXN && c->client_id != 0) ||
+            has_key(n, c));
 }
 
 static err_t check_write(void *node, struct region_write *w)
@@ -166,8 +168,13 @@ static uint32_t leap_of(void *node, uint32_t ns, uint64_t version)
     return mode == MODE_STRONG || mode == MODE_HASH ? leap : 0;
 }
 
+static bool places(void *node)
+{
+    return node_pd_client_places(((const struct node *)node)->pd_client);
+}
+
 void node_write_stop_install(struct node *n)
 {
     region_store_set_gate(n->regions, (struct region_gate){ is_closed, check_write, opens_reserve,
-                                                            may_found, leap_of, n });
+                                                            may_found, leap_of, places, n });
 }

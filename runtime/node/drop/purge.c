@@ -43,8 +43,10 @@ struct node_purge {
     struct node *node;
     struct node_eventual *eventual;
     struct env_timer timer, pause /* between two batches */;
-    unsigned slowdown; /* of the batch */
-    bool clears;       /* the batch may be a COMMAND_CLEAR */
+    unsigned slowdown;   /* of the batch */
+    bool clears;         /* the batch may be a COMMAND_CLEAR */
+    bool clears_results; /* and that deletes recorded results too */
+    bool advances;       /* the range has no row before the batch's last key */
     bool stopped;
     unsigned ticks; /* since the last round began */
     size_t dropped; /* how many namespaces were dropped then */
@@ -148,6 +150,19 @@ static err_t add_app(struct node_purge *p, const struct purge_range *r)
     return rc;
 }
 
+/* Makes a batch that clears a namespace of the range which has recorded results, though perhaps no row. */
+static err_t add_results(struct node_purge *p, const struct purge_range *r)
+{
+    uint32_t first = load_u32_be(r->start.data), ns = 0;
+    uint32_t last = load_u32_be(r->end.data) - (r->end.len == sizeof ns);
+    uint8_t key[4];
+    err_t rc = storage_find_results(p->node->store, r->region, first, last, &ns, &p->error);
+    store_u32_be(key, ns);
+    if (rc == ERR_OK && ns != 0)
+        (void)add_clear(p, bytes_from(key, sizeof key), /* raw */ true, /* versioned */ true);
+    return rc;
+}
+
 /* In the lane. */
 static void read_keys(struct env_job *job)
 {
@@ -157,9 +172,13 @@ static void read_keys(struct env_job *job)
     buf_clear(&p->bytes);
     p->count = 0;
     p->rc = add_app(p, r);
-    if (p->rc == ERR_OK && p->count == 0 && r->is_requested)
+    if (p->rc == ERR_OK && p->count == 0 && r->is_requested) {
         (void)add_clear(p, range.start, /* raw */ true, /* versioned */ true);
-    r->is_requested = false;
+        r->is_requested = false;
+    }
+    if (p->rc == ERR_OK && p->count == 0 && r->check != 0 && p->clears_results)
+        p->rc = add_results(p, r);
+    p->advances = p->count == 0;
     if (p->rc == ERR_OK && p->count == 0)
         p->rc =
             storage_each_key(p->node->store, &range, p->clears ? add_clear : add_key, p, &p->error);
@@ -178,6 +197,7 @@ static void next_batch(struct node_purge *p, bool goes_on)
     p->slowdown = region_background_slowdown(p->node->regions, ENV_SLOWDOWN_MAX);
     p->count_max = (fitting < BATCH_COMMANDS ? fitting : BATCH_COMMANDS) / p->slowdown;
     p->clears = node_pd_client_version(p->node->pd_client) >= PD_VERSION_CLEAR;
+    p->clears_results = node_pd_client_places(p->node->pd_client);
     if (!goes_on && running_check(p) != NULL)
         running_check(p)->ranges--;
     if (!goes_on)
@@ -196,7 +216,7 @@ static void batch_written(struct region_write *w)
     store_u32_be(key, last->namespace_id);
     if (last->key.len > 0)
         memcpy(key + 4, last->key.data, last->key.len);
-    if (last->kind != COMMAND_APP)
+    if (p->advances)
         set_key(&first_range(p)->start, bytes_from(key, 4 + last->key.len));
     if (w->rc != ERR_OK && running_check(p) != NULL)
         running_check(p)->number = 0;

@@ -22,8 +22,8 @@ struct node_purge *node_purge_new(struct node *n, struct node_eventual *eventual
 void node_purge_stop(struct node_purge *p);
 void node_purge_free(struct node_purge *p);
 
-/* Returns false while a region that this store leads may have rows of dropped namespaces. It then purges the region at
- * once, so ask again soon. Rows that cannot be read count as gone. `p` may be NULL. */
+/* Returns false while a region that this store leads may have rows or recorded results of dropped namespaces. It then
+ * purges the region at once, so ask again soon. Rows that cannot be read count as gone. `p` may be NULL. */
 bool node_purge_confirm(struct node_purge *p, uint64_t region);
 
 /* The command namespace.purge { region, id }: clears a dropped namespace soon, even if the leader has no rows. */

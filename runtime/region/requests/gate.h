@@ -17,6 +17,8 @@ struct region_gate {
     /* Called for each write of a versioned key, with the version in its region's epoch. Returns the leap of its command
      * (storage/command.h); 0: none. */
     uint32_t (*leap)(void *user, uint32_t ns, uint64_t version);
+    /* Called for each entry. True: its steps and clears are placed (storage/command.h). */
+    bool (*places)(void *user);
     void *user;
 };
 void region_store_set_gate(struct region_store *rs, struct region_gate gate);

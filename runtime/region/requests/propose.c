@@ -287,6 +287,7 @@ static void encode_entry(const struct region *r, const struct region_proposal *p
                          struct region_entry *entry, uint32_t count, uint64_t hlc)
 {
     struct buf bytes = { .data = entry->data, .cap = entry->len };
+    bool places = r->rs->gate.places != NULL && r->rs->gate.places(r->rs->gate.user);
     err_t rc = storage_entry_begin(&bytes, hlc, r->meta.version);
     list_for_each(node, &p->writes) {
         struct region_write *w = container_of(node, struct region_write, node);
@@ -299,6 +300,9 @@ static void encode_entry(const struct region *r, const struct region_proposal *p
                      : storage_entry_add(&bytes, w->commands[i].kind, w->bodies[i]);
             if (rc == ERR_OK && leap != 0)
                 storage_entry_leap(&bytes, at, leap);
+            if (rc == ERR_OK && places &&
+                (w->commands[i].kind == COMMAND_TXN || w->commands[i].kind == COMMAND_CLEAR))
+                storage_entry_place(&bytes, at);
         }
     }
     storage_entry_end(&bytes, (uint16_t)count);

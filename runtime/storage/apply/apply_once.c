@@ -35,6 +35,15 @@ err_t apply_recall(struct apply *apply, uint64_t region, struct command_with_res
     return rc;
 }
 
+/* Results without a namespace are older than the hard rules, and may be of the dropped one. */
+static err_t clear_results(struct apply *apply, uint64_t region, uint32_t ns, struct err *e)
+{
+    err_t rc = sessions_delete_results(apply->sessions, region, 0, 1, apply->batch, e);
+    return rc == ERR_OK
+               ? sessions_delete_results(apply->sessions, region, ns, ns + 1, apply->batch, e)
+               : rc;
+}
+
 /* Applies a command that was new when its request began, and records the result of an exactly-once write. */
 static err_t apply_new(struct apply *apply, uint64_t region, struct command_with_result *c,
                        uint64_t hlc, struct err *e)
@@ -48,6 +57,8 @@ static err_t apply_new(struct apply *apply, uint64_t region, struct command_with
     if (c->command.kind == COMMAND_APP)
         return apply_app(apply, region, &c->command, e);
     rc = apply_command(apply, &c->command, hlc, &c->result, e);
+    if (rc == ERR_OK && c->command.kind == COMMAND_CLEAR && c->command.is_placed)
+        rc = clear_results(apply, region, c->command.namespace_id, e);
     if (rc != ERR_OK || c->command.client_id == 0)
         return rc;
     return sessions_record(apply->sessions, region, &c->command, &c->result, apply->batch, e);

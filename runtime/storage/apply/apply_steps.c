@@ -213,6 +213,11 @@ static uint64_t kept_until(struct txn_keep keep, uint64_t hlc)
     return keep.seconds != 0 ? hlc + hlc_pack((uint64_t)keep.seconds * 1000, 0) : 0;
 }
 
+static uint32_t namespace_to_name(const struct command *command)
+{
+    return command->is_placed ? command->namespace_id : 0;
+}
+
 static bool fits(const struct results *r, size_t bytes, uint64_t room)
 {
     return r->weight + bytes <= room || r->count == 0;
@@ -253,7 +258,8 @@ static err_t record_step(struct apply *apply, uint64_t region, const struct comm
         &(struct results_head){ .until = kept_until(step->keep, hlc),
                                 .attempt = total != 0 ? step->lock.attempt : 0,
                                 .offset = step->kind == TXN_REPLY ? (uint32_t)step->number : total,
-                                .total = total });
+                                .total = total,
+                                .ns = namespace_to_name(command) });
     results_put(&apply->value, command->client_id, command->seq, step->result);
     return sessions_record_bytes(apply->sessions, region, hlc, buf_bytes(&apply->value),
                                  apply->batch, e);
@@ -359,7 +365,10 @@ static err_t record_calls(struct apply *apply, uint64_t region, const struct fin
     for (const struct final_call *f = calls; f < calls + count; f++)
         longest = f->keep.seconds > longest.seconds ? f->keep : longest;
     buf_clear(&apply->value);
-    results_put_head(&apply->value, &(struct results_head){ .until = kept_until(longest, hlc) });
+    results_put_head(
+        &apply->value,
+        &(struct results_head){ .until = kept_until(longest, hlc),
+                                .ns = count > 0 ? namespace_to_name(&calls->c->command) : 0 });
     size_t head_len = apply->value.len;
     for (const struct final_call *f = calls; f < calls + count && rc == ERR_OK; f++) {
         rc = sessions_record(apply->sessions, region, &f->c->command, &f->c->result, apply->batch,

@@ -251,10 +251,26 @@ static err_t merge_apps(struct apply *apply, uint64_t region, uint64_t right, st
     return rc;
 }
 
+/* Leaves each half only the results of the namespaces of which it has keys. */
+static err_t split_results(struct apply *apply, uint64_t left, uint64_t right, struct bytes key,
+                           struct err *e)
+{
+    if (key.len < LAYOUT_KEY_HEAD)
+        return ERR_OK;
+    uint32_t ns = load_u32_be(key.data), after_left = ns + (key.len > LAYOUT_KEY_HEAD);
+    err_t rc = sessions_delete_results(apply->sessions, right, 1, ns, apply->batch, e);
+    return rc == ERR_OK && after_left != 0
+               ? sessions_delete_results(apply->sessions, left, after_left, UINT32_MAX,
+                                         apply->batch, e)
+               : rc;
+}
+
 err_t apply_split(struct apply *apply, uint64_t region, uint64_t right, struct bytes key,
                   struct err *e)
 {
     err_t rc = sessions_split(apply->sessions, region, right, apply->batch, e);
+    if (rc == ERR_OK)
+        rc = split_results(apply, region, right, key, e);
     return rc == ERR_OK ? split_apps(apply, region, right, key, e) : rc;
 }
 

@@ -41,13 +41,15 @@ void results_put(struct buf *value, uint64_t client, uint64_t seq, struct bytes 
 
 void results_put_head(struct buf *value, const struct results_head *head)
 {
-    uint8_t part[16], *at = part;
+    uint8_t part[20], *at = part;
     if (head->attempt != 0) {
         put_u64_be(&at, head->attempt);
         put_u32_be(&at, head->offset);
         put_u32_be(&at, head->total);
     }
-    if (head->until != 0)
+    if (head->ns != 0)
+        put_u32_be(&at, head->ns);
+    if (head->until != 0 || head->ns != 0)
         results_put(value, /* client */ 0, head->until, bytes_from(part, (size_t)(at - part)));
 }
 
@@ -74,8 +76,15 @@ static struct results_head take_head(struct bytes *value)
     if (!take_u64_be(&first.bytes, &head.attempt) || !take_u32_be(&first.bytes, &head.offset) ||
         !take_u32_be(&first.bytes, &head.total))
         head.attempt = 0;
+    if (first.bytes.len == sizeof head.ns)
+        head.ns = load_u32_be(first.bytes.data);
     *value = in;
     return head;
+}
+
+uint32_t results_namespace(struct bytes value)
+{
+    return take_head(&value).ns;
 }
 
 uint64_t results_next_client(struct bytes *value)
@@ -85,9 +94,9 @@ uint64_t results_next_client(struct bytes *value)
     return take_result(value, &result) ? result.client : 0;
 }
 
-static void make_key(const struct results *r, uint64_t stamp, uint8_t out[RESULTS_KEY])
+void results_key(uint64_t region, uint64_t stamp, uint8_t out[RESULTS_KEY])
 {
-    store_u64_be(out, r->region);
+    store_u64_be(out, region);
     store_u64_be(out + 8, UINT64_MAX);
     store_u64_be(out + 16, stamp);
 }
@@ -122,7 +131,7 @@ static struct row *insert(struct results *r, struct list *next, uint64_t stamp, 
     struct row *row = must_malloc(sizeof *row);
     *row = (struct row){ .len = value->len };
     row->head = take_head(value);
-    make_key(r, stamp, row->key);
+    results_key(r->region, stamp, row->key);
     list_init(&row->pins);
     list_init(&row->held);
     list_push_back(next, &row->link);
@@ -402,6 +411,13 @@ void results_trim(struct results *r, size_t count_max, size_t bytes_max, uint64_
         delete_row(r, row_at(list_pop_front(&r->rows)), batch);
 }
 
+void results_delete_of(struct results *r, uint32_t first, uint32_t end, struct engine_batch *batch)
+{
+    list_for_each_safe(node, &r->rows)
+        if (row_at(node)->head.ns >= first && row_at(node)->head.ns < end)
+            delete_row(r, row_at(node), batch);
+}
+
 void results_flush(struct results_store *store, struct engine_batch *batch)
 {
     while (!list_empty(&store->held)) {
@@ -443,7 +459,7 @@ bool results_range(const struct results *r, uint64_t newest, uint8_t start[RESUL
     int64_t ms = (int64_t)hlc_physical(newest), max_ms = (int64_t)hlc_physical(r->unloaded_max);
     int64_t first = ms + r->lag_min_ms > 0 ? ms + r->lag_min_ms : 0;
     int64_t last = ms + r->lag_max_ms < max_ms ? ms + r->lag_max_ms : max_ms;
-    make_key(r, hlc_pack((uint64_t)first, 0), start);
-    make_key(r, hlc_pack((uint64_t)last + 1, 0), end);
+    results_key(r->region, hlc_pack((uint64_t)first, 0), start);
+    results_key(r->region, hlc_pack((uint64_t)last + 1, 0), end);
     return r->unloaded_max != 0 && first <= last;
 }

@@ -3,14 +3,15 @@
  *
  *   sessions   region u64 | 2^64 - 1 u64 | stamp u64   ->   [head] result result ...
  *   result     client u64 | seq u64 | length varint | bytes
- *   head            0 u64 | until u64 | length varint | [attempt u64 | offset u32 | total u32]
+ *   head            0 u64 | until u64 | length varint | [attempt u64 | offset u32 | total u32] | [ns u32]
  *
  * A client *pins* each row in which it has a result above its floor. A row is deleted when it has no pins, or when it
  * is the oldest of a region that has too many, and its `until` has passed. So the rows depend only on the log. Memory
  * has the pins, and the bytes of a row only until the next flush.
  *
  * A large result has a row for each part, and a last one without bytes, at the offset `total`. That says whose parts
- * count: a merge may bring back those of another attempt. Rows need cluster version 4, and heads version 5. */
+ * count: a merge may bring back those of another attempt. Rows need cluster version 4, heads version 5, and `ns`
+ * version 8. */
 #pragma once
 
 #include "base/arena.h"
@@ -30,6 +31,7 @@ struct results_head {
     uint64_t until;   /* a stamp */
     uint64_t attempt; /* 0: the row has whole results */
     uint32_t offset, total;
+    uint32_t ns; /* of the calls; 0: not known */
 };
 
 /* What all regions share. */
@@ -59,8 +61,11 @@ struct results {
     int64_t lag_min_ms, lag_max_ms;
 };
 
-/* Begins the value of a row. Appends nothing if `until` is 0. */
+/* Begins the value of a row. Appends nothing if `until` and `ns` are 0. */
 void results_put_head(struct buf *value, const struct results_head *head);
+/* Returns the `ns` in the value of a row. */
+uint32_t results_namespace(struct bytes value);
+void results_key(uint64_t region, uint64_t stamp, uint8_t out[RESULTS_KEY]);
 /* Appends a result to the value of a row. Those of one client should be together, and must then ascend. */
 void results_put(struct buf *value, uint64_t client, uint64_t seq, struct bytes result);
 /* Takes the next result from the value of a row, and returns its client. 0: there is none. */
@@ -102,4 +107,6 @@ void results_release(struct results *r, struct heap *pins, uint64_t floor,
  * A partial region must be within the limits. */
 void results_trim(struct results *r, size_t count_max, size_t bytes_max, uint64_t now,
                   struct engine_batch *batch);
+/* Deletes the rows whose `ns` is in [first, end). The region must not be partial. */
+void results_delete_of(struct results *r, uint32_t first, uint32_t end, struct engine_batch *batch);
 void results_flush(struct results_store *store, struct engine_batch *batch);

@@ -139,6 +139,64 @@ TEST(results_follow_splits_merges_and_snapshots)
     replica_close(&copy);
 }
 
+/* Records a result without a namespace, and one for each of the namespaces 2 to 4. Its number is the namespace. */
+static void record_placed(struct replica *r)
+{
+    CALLS(r, { 1, .result = "1" });
+    for (r->placed_ns = 2; r->placed_ns <= 4; r->placed_ns++) {
+        r->keep = (struct txn_keep){ .seconds = r->placed_ns % 2, .room_kib = 64 };
+        CALLS(r, { r->placed_ns, .result = (char[]){ (char)('0' + r->placed_ns), '\0' } });
+    }
+    r->placed_ns = 0;
+}
+
+static const char *repeat_placed(struct replica *r)
+{
+    return CALLS(r, { .seq = 1 }, { .seq = 2 }, { .seq = 3 }, { .seq = 4 });
+}
+
+TEST(each_half_of_a_split_keeps_the_results_of_its_namespaces)
+{
+    for (size_t key_len = 4; key_len <= 5; key_len++) {
+        struct replica r = replica_open();
+        struct err e = { 0 };
+        uint32_t slot;
+        record_placed(&r);
+        struct raft_ent ent = { .term = 1, .index = ++r.index[0], .type = RAFT_ENT_NORMAL };
+        storage_apply_reset(r.apply);
+        must(storage_apply_entry(r.apply, REGION, &ent, /* version */ 1, &slot));
+        storage_apply_split(r.apply, REGION + 1);
+        storage_apply_split_key(r.apply, bytes_from("\0\0\0\3k", key_len));
+        CHECK_OK(storage_apply_run(r.fixture.store, r.apply, &e), e);
+        CHECK_STR(repeat_placed(&r), key_len == 4 ? "O=1O=2O=O=" : "O=1O=2O=3O=");
+        r.side = 1;
+        CHECK_STR(repeat_placed(&r), "O=1O=O=3O=4");
+        CHECK_EQ(rows_of_results(&r), key_len == 4 ? 5 : 6);
+        replica_close(&r);
+    }
+}
+
+/* A clear that is not placed must act as it does on the stores of earlier releases. */
+TEST(a_placed_clear_deletes_the_results_that_may_be_of_its_namespace)
+{
+    for (int mode = 0; mode < 3; mode++) {
+        struct replica r = replica_open();
+        bool is_placed = mode > 0;
+        uint32_t found;
+        apply_set_sessions_max(r.fixture.store->apply, 0, /* in_memory */ mode == 2);
+        record_placed(&r);
+        begin_entry(&r);
+        fixture_add(&r.entry, &(struct command){ .kind = COMMAND_CLEAR, .namespace_id = 3 });
+        if (is_placed)
+            storage_entry_place(&r.entry, STORAGE_ENTRY_HEADER);
+        end_entry(&r, 1);
+        CHECK_STR(repeat_placed(&r), is_placed ? "O=O=2O=O=4" : "O=1O=2O=3O=4");
+        must(storage_find_results(r.fixture.store, REGION, 3, 9, &found, NULL));
+        CHECK_EQ(found, is_placed ? 4 : 3);
+        replica_close(&r);
+    }
+}
+
 /* ---- Results that are kept ---- */
 
 enum { KEEP_S = 10, ROOM_KIB = 40 };

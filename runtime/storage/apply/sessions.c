@@ -475,6 +475,18 @@ err_t sessions_expire_results(struct sessions *s, uint64_t region, uint64_t now,
     return trim_results(s, loaded_table(s, region), /* clients */ 0, now, batch, e);
 }
 
+err_t sessions_delete_results(struct sessions *s, uint64_t region, uint32_t first, uint32_t end,
+                              struct engine_batch *batch, struct err *e)
+{
+    struct table *t;
+    err_t rc = find_or_load_table(s, region, &t, e);
+    if (rc == ERR_OK)
+        rc = load_rest(s, t, e);
+    if (rc == ERR_OK)
+        results_delete_of(&t->results, first, end, batch);
+    return rc;
+}
+
 struct results *sessions_results(struct sessions *s, uint64_t region)
 {
     return &loaded_table(s, region)->results;

@@ -19,6 +19,8 @@
  *    applied in part, wherever its numbers lie, and whichever records its own writes displace.
  * 5. The bytes that calls have returned are in further rows (results.h). They may be gone before the rest of a result,
  *    but not before the time that their step has asked for (struct txn_keep), unless the whole record is deleted.
+ * 6. These bytes may be values that a hard rule keeps from some stores. So the rows of placed commands (command.h) name
+ *    their namespace. A split leaves them only to the halves that have keys of it, and its CLEAR deletes them.
  *
  * Memory is a cache, on which no decision depends. A region's first exactly-once write reads all its records. If all
  * regions together have too many, the least recently used region keeps only its floor, its counts, and the list of the
@@ -75,6 +77,9 @@ struct heap *sessions_pins(struct sessions *sessions, uint64_t region,
 void sessions_acknowledge(struct sessions *sessions, uint64_t region, const struct command *command,
                           bool adds, struct engine_batch *batch);
 
+/* Deletes the rows of results that name a namespace in [first, end). Rows that name none count as those of 0. */
+MUST_USE err_t sessions_delete_results(struct sessions *sessions, uint64_t region, uint32_t first,
+                                       uint32_t end, struct engine_batch *batch, struct err *e);
 /* Copies all records of `region` to `right`. */
 MUST_USE err_t sessions_split(struct sessions *sessions, uint64_t region, uint64_t right,
                               struct engine_batch *batch, struct err *e);

@@ -29,7 +29,7 @@ struct item {
     bool exactly_once;      /* at least one command is an exactly-once write */
     bool is_alone;          /* storage_apply_alone() */
     bool has_skipped;       /* storage_apply_has_skipped() */
-    bool has_app;           /* at least one command is a COMMAND_APP */
+    bool reads_region;      /* a command reads the region's apps or results */
     uint64_t right;         /* the other region of a split or a merge, else 0 */
     bool merges;            /* `right` is merged into the region; false: it is split off */
     struct bytes split_key; /* empty: not known */
@@ -297,7 +297,8 @@ static err_t decode_item(struct storage_apply *apply, struct item *item, struct 
         c->is_lost = false;
         versioned_commands += is_versioned(&c->command);
         apply->fills = apply->fills || c->command.fill != COMMAND_FILL_NONE;
-        item->has_app = item->has_app || c->command.kind == COMMAND_APP;
+        item->reads_region = item->reads_region || c->command.kind == COMMAND_APP ||
+                             (c->command.kind == COMMAND_CLEAR && c->command.is_placed);
         if (c->command.kind == COMMAND_TXN)
             expect_steps(apply);
         apply->misplaced += !is_in_range(item, &c->command);
@@ -337,7 +338,7 @@ bool storage_apply_is_cached(struct storage_apply *apply)
         return false;
     for (uint32_t i = 0; i < apply->count; i++) {
         const struct item *item = &apply->items[i];
-        if (item->has_app) /* apps are not probed */
+        if (item->reads_region) /* apps and results are not probed */
             return false;
         for (uint32_t k = 0; item->exactly_once && k < item->count; k++)
             if (!apply_sessions_loaded(store->apply, item->region,
@@ -659,6 +660,12 @@ void storage_entry_leap(struct buf *ret, size_t at, uint32_t leap)
     ret->data[at + 1] |= COMMAND_LEAPS;
     if (leap > command_entry_leap(buf_bytes(ret)))
         store_u32(ret->data + 4, leap);
+}
+
+void storage_entry_place(struct buf *ret, size_t at)
+{
+    assert(at >= COMMAND_ENTRY_HEADER && at + COMMAND_HEADER <= ret->len);
+    ret->data[at + 1] |= COMMAND_PLACED;
 }
 
 void storage_entry_end(struct buf *ret, uint16_t count)

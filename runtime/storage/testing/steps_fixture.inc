@@ -15,6 +15,7 @@ struct replica {
     uint64_t ms;          /* of the next entry's stamp */
     uint64_t seq;         /* of the next command; 0: it is no exactly-once write */
     struct txn_keep keep; /* of calls */
+    uint32_t placed_ns;   /* calls are placed, and in this namespace; 0: they are in NS */
     struct buf entry, read;
     bool with_meta; /* each batch also sets metadata of the region */
 };
@@ -139,7 +140,7 @@ static inline void add_calls(struct replica *r, const struct call *calls, uint16
 {
     struct buf ops = { 0 }, body = { 0 };
     for (const struct call *call = calls; call < calls + count; call++) {
-        struct command c = { .namespace_id = NS,
+        struct command c = { .namespace_id = r->placed_ns != 0 ? r->placed_ns : NS,
                              .client_id = call->client + 1,
                              .seq = call->seq,
                              .answered = call->answered };
@@ -153,8 +154,11 @@ static inline void add_calls(struct replica *r, const struct call *calls, uint16
                                  .keep = r->keep,
                                  .ops = buf_bytes(&ops) };
         must(command_make_txn(&c, &step, &body, NULL));
+        size_t at = r->entry.len;
         must((call == calls ? storage_entry_add : storage_entry_continue)(&r->entry, c.kind,
                                                                           buf_bytes(&body)));
+        if (r->placed_ns != 0)
+            storage_entry_place(&r->entry, at);
     }
     buf_free(&ops);
     buf_free(&body);

@@ -6,11 +6,13 @@
  *   vault, prefix eu/                 not on store A       the name is used again and again
  *   copy-*                            as their origins
  *   shop-app                          as shop-*            a procedure counts elsewhere, and returns an order
+ *   tenant-app                        as tenant-*          the same, so its replies are recorded; dropped at the end
  *
  * One run in three has instead a rule for the whole cluster, which may leave its regions too few stores; A is then B.
  * Before each run, a second cluster is founded with such a rule in its folders, and `default` is written at once.
  *
- * 1. No file of a store ever has the secret that is kept from it: no row, log entry, snapshot or pending write.
+ * 1. No file of a store ever has the secret that is kept from it: no row, reply, log entry, snapshot or pending
+ *    write.
  * 2. Without faults, each kind of new namespace takes writes.
  * 3. A call takes effect once. A repeat gets its reply, or learns that this is lost. */
 #include "side_int.h"
@@ -42,6 +44,8 @@ static const struct kind {
     { "copy-", "vault", "eu/", 0 },
 };
 enum { KINDS = sizeof kinds / sizeof *kinds };
+static const char *const app_names[] = { "tenant-app", "shop-app" }; /* by their secret */
+enum { APPS = sizeof app_names / sizeof *app_names };
 static const char *const secrets[] = { "the secret of A", "the secret of B" };
 
 struct residency {
@@ -57,12 +61,12 @@ struct residency {
         bool drops;
         struct sim_command *command;
     } places[PLACES];
-    struct {
+    struct app {
         uint32_t ns;  /* 0: not found yet */
         uint64_t seq; /* of the present call */
         unsigned replies;
         bool runs, is_done;
-    } app;
+    } apps[APPS];
 };
 
 static struct residency *residency_of(struct side_load *load)
@@ -222,7 +226,7 @@ static void check_founding(struct side_load *load, struct prng *prng)
 
 /* ---- Calls --------------------------------------------------------------------------------------------------- */
 
-static void add_app(struct residency *s)
+static void add_app(struct residency *s, const char *ns)
 {
     static const char *const
         name = "order",
@@ -233,68 +237,67 @@ static void add_app(struct residency *s)
             "  return count, tx:get(key)\n"
             "end";
     struct value *arguments = value_new(VALUE_MAP);
-    value_set_text(arguments, "name", "shop-app");
+    value_set_text(arguments, "name", ns);
     value_set_text(arguments, "mode", "txn:600");
     sim_command_free(run_command(s, "namespace.create", arguments));
-    side_push_app(&s->load, "shop-app", &name, &text, 1);
+    side_push_app(&s->load, ns, &name, &text, 1);
 }
 
 static void app_found(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
-    struct residency *s = residency_of(load);
+    struct app *app = &residency_of(load)->apps[item];
     struct bytes ns = pb_last(response, PB_GET_NAMESPACE_RESPONSE_NAMESPACE).bytes;
-    (void)item;
-    s->app.runs = false;
-    s->app.ns = rc == ERR_OK ? (uint32_t)pb_last(ns, PB_NAMESPACE_ID).value : 0;
+    app->runs = false;
+    app->ns = rc == ERR_OK ? (uint32_t)pb_last(ns, PB_NAMESPACE_ID).value : 0;
 }
 
 static void called(struct side_load *load, size_t item, err_t rc, struct bytes response)
 {
-    struct residency *s = residency_of(load);
+    struct app *app = &residency_of(load)->apps[item];
     struct arena arena = { 0 };
     struct value *results = NULL;
     const PbCallResponse *m = rc == ERR_OK ? PB_DECODE(CallResponse, response, &arena, NULL) : NULL;
-    (void)item;
-    s->app.runs = false;
-    s->app.is_done = s->app.is_done || rc == ERR_OK || rc == ERR_RESULT_LOST;
+    app->runs = false;
+    app->is_done = app->is_done || rc == ERR_OK || rc == ERR_RESULT_LOST;
     if (m != NULL && value_msgpack_decode(from_pb(m->result), &results, NULL) == ERR_OK) {
         const struct value *first = &results->items[0];
         uint64_t count = first->kind == VALUE_U64 ? first->u64 : (uint64_t)first->number;
-        s->app.replies++;
-        if (count != s->app.seq)
-            side_fail(load, "call %u has counted to %u", (unsigned)s->app.seq, (unsigned)count);
+        app->replies++;
+        if (count != app->seq)
+            side_fail(load, "call %u has counted to %u", (unsigned)app->seq, (unsigned)count);
     }
     value_free(results);
     arena_free(&arena);
 }
 
 /* Repeats a call until it is done, and sometimes longer. */
-static void call(struct residency *s)
+static void call(struct residency *s, size_t item)
 {
+    struct app *app = &s->apps[item];
     struct side_load *load = &s->load;
     struct buf body = { 0 }, arguments = { 0 };
     struct msgpack_writer w = { .out = &arguments };
-    if (s->app.runs)
+    if (app->runs)
         return;
-    s->app.runs = true;
-    if (s->app.ns == 0) {
-        pb_append_bytes(&body, PB_GET_NAMESPACE_REQUEST_NAME, BYTES("shop-app"));
-        side_send(load, side_random_node(load), NET_GET_NAMESPACE, &body, 0, app_found);
+    app->runs = true;
+    if (app->ns == 0) {
+        pb_append_bytes(&body, PB_GET_NAMESPACE_REQUEST_NAME, BYTES(app_names[item]));
+        side_send(load, side_random_node(load), NET_GET_NAMESPACE, &body, item, app_found);
         return;
     }
-    bool is_new = s->app.seq == 0 || (s->app.is_done && prng_chance(&load->prng, 2, 3));
-    s->app.seq += is_new;
-    s->app.is_done = s->app.is_done && !is_new;
+    bool is_new = app->seq == 0 || (app->is_done && prng_chance(&load->prng, 2, 3));
+    app->seq += is_new;
+    app->is_done = app->is_done && !is_new;
     msgpack_put_list(&w, 1);
-    msgpack_put_str(&w, BYTES(secrets[1]));
-    PB_ENCODE(&body,
-              PB(CallRequest,
-                 .context = PB(Context, .client_id = 77, .seq = s->app.seq, .answered = s->app.seq),
-                 .namespace_id = s->app.ns, .key = PB_TEXT("count"), .home_is_final = true,
-                 .is_repeat = !is_new, .procedure = PB_TEXT("order"),
-                 .arguments = to_pb(buf_bytes(&arguments))));
+    msgpack_put_str(&w, BYTES(secrets[item]));
+    PB_ENCODE(&body, PB(CallRequest,
+                        .context = PB(Context, .client_id = 77 + item, .seq = app->seq,
+                                      .answered = app->seq),
+                        .namespace_id = app->ns, .key = PB_TEXT("count"), .home_is_final = true,
+                        .is_repeat = !is_new, .procedure = PB_TEXT("order"),
+                        .arguments = to_pb(buf_bytes(&arguments))));
     buf_free(&arguments);
-    side_send(load, side_random_server(load), NET_CALL, &body, 0, called);
+    side_send(load, side_random_server(load), NET_CALL, &body, item, called);
 }
 
 void side_loads_add_residency(struct side_loads *all)
@@ -313,7 +316,8 @@ void side_loads_add_residency(struct side_loads *all)
         s->forbidden[1] = s->forbidden[0];
     check_founding(&s->load, &prng);
     push(s, /* with_rules */ true);
-    add_app(s);
+    add_app(s, app_names[1]);
+    add_app(s, app_names[0]);
 }
 
 /* ---- Namespaces ---------------------------------------------------------------------------------------------- */
@@ -411,7 +415,8 @@ static void act(struct side_load *load)
             p->drops = true;
         step(s, p);
     }
-    call(s);
+    for (size_t i = 0; i < APPS; i++)
+        call(s, i);
     if (++s->acts % SEARCH_EVERY == 0)
         search_disks(s);
 }
@@ -433,6 +438,18 @@ static void insist(struct residency *s, struct place *p)
     }
 }
 
+static void insist_on_replies(struct residency *s, size_t item)
+{
+    unsigned wanted = s->apps[item].replies + 3;
+    for (unsigned tries = 0; s->apps[item].replies < wanted && tries < 240; tries++) {
+        call(s, item);
+        side_wait(&s->load);
+        sim_cluster_run(s->load.cluster, 500 * MS);
+    }
+    if (s->apps[item].replies < wanted)
+        side_fail(&s->load, "after all faults ended, %s takes no calls", app_names[item]);
+}
+
 static void finish(struct side_load *load)
 {
     struct residency *s = residency_of(load);
@@ -441,14 +458,13 @@ static void finish(struct side_load *load)
         insist(s, p);
     choose(s, p = &s->places[1], &kinds[0]);
     insist(s, p);
-    for (unsigned tries = 0; s->app.replies < 3 && tries < 240; tries++) {
-        call(s);
-        side_wait(load);
-        sim_cluster_run(load->cluster, 500 * MS);
-    }
-    if (s->app.replies < 3)
-        side_fail(load, "after all faults ended, shop-app takes no calls");
-    sim_cluster_run(load->cluster, SECOND);
+    for (size_t i = 0; i < APPS; i++)
+        insist_on_replies(s, i);
+    /* No call acknowledges the last reply, and the emptied region may have any store. */
+    s->places[0] = (struct place){ .kind = &kinds[0], .drops = true };
+    strcpy(s->places[0].name, app_names[0]);
+    insist(s, &s->places[0]);
+    sim_cluster_run(load->cluster, 10 * SECOND);
     bool is_found = false;
     for (unsigned node = 0; node < sim_cluster_config(load->cluster)->nodes; node++)
         is_found = is_found || has_secret(s, node, p->kind->secret);
