@@ -183,4 +183,19 @@ describe('the records of Idempotency-Keys', function()
     assert.same({ false, true }, covers({ except = { namespace = 'cache' } }, 'cache', 'a'))
     assert.same({ true, false }, covers({ scope = { prefixes = prefixes } }, 'default', '7/a'))
   end)
+
+  it('get no values there', function()
+    local function unfollowed(given)
+      given.may_hold = function() return true end
+      local stores = { { id = 1, usable = true, shown = { id = 1, labels = {}, flags = {} } } }
+      return require('lib.rules.hard').tabulate(check(given), 1, stores, namespaces).unfollowed
+    end
+    local prefixes = {}
+    for i = 1, 1001 do prefixes[i] = i .. '/' end
+    assert.same({ 4, 5 }, unfollowed { scope = { { namespace = 'shop' }, { namespace = 'cache', prefix = 'eu/' } } })
+    assert.same({ 1, 2 }, unfollowed { scope = { prefixes = prefixes } })
+    assert.is_nil(unfollowed { scope = { namespace = 'shop' } })
+    assert.is_nil(unfollowed { except = { namespace = 'shop' } })
+    assert.is_nil(unfollowed {})
+  end)
 end)

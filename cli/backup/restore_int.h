@@ -30,6 +30,7 @@ struct target {
     struct script_shard *function; /* owned; NULL until a row needs it */
     bool fills;                    /* the namespace is in use, so a row must replace no value */
     bool gets_no_rows;
+    bool has_records;     /* of Idempotency-Keys, which lose their results (node/record.h) */
     bool warns_of_timers; /* it is not paused, and the user was not warned yet */
 };
 

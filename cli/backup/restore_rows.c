@@ -7,6 +7,7 @@
 #include "fields/backuppb.h"
 #include "fields/kvrpc.h"
 #include "net/method.h"
+#include "node/record.h"
 #include "restore_int.h"
 #include "txn/row.h"
 
@@ -293,8 +294,16 @@ void restore_write_row(struct restore *r, struct target *t, const struct backup_
 void restore_take_row(struct restore *r, const struct backup_row *row)
 {
     struct target *t = target_of(r, row->ns);
-    if (t != NULL && !t->gets_no_rows)
-        restore_place_row(r, t, row);
+    if (t == NULL || t->gets_no_rows)
+        return;
+    struct backup_row written = *row;
+    struct buf stripped = { 0 };
+    if (t->has_records && row->kind == BACKUP_VERSIONED) {
+        http_record_strip(row->version, row->value, &stripped);
+        written.value = buf_bytes(&stripped);
+    }
+    restore_place_row(r, t, &written);
+    buf_free(&stripped);
 }
 
 /* Writes the rows of r->block that belong to targets. Its thread owns all of `r` except the chain. */

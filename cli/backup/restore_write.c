@@ -23,6 +23,7 @@ static struct target target_from(const struct backup_namespace *source, const st
                         .source_slots = mode_parse(source->mode).slots,
                         .fills = value_get_bool(given, "fills", false),
                         .gets_no_rows = value_get_bool(given, "gets_no_rows", false),
+                        .has_records = value_get_bool(given, "has_records", false),
                         .warns_of_timers = value_get_bool(given, "warns_of_timers", false) };
     t.slots = t.mode.slots;
     if (t.fills) /* it has the same buckets, but perhaps other slots */

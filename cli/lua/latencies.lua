@@ -52,11 +52,12 @@ function latencies.layout(call)
   for i, ideal in ipairs(call('replay.describe').stores) do up[tostring(stores[i].id)] = ideal.up and stores[i] or nil end
   local namespaces, after = {}, nil
   for _, it in ipairs(call 'namespace.list') do namespaces[it.name] = it end
+  local homes = records.homes(namespaces)
   repeat
     local page = call('region.list', { limit = PAGE, after = after })
     for _, region in ipairs(page) do
       table.insert(layout.regions, { from = region.start_key, ops = region.reads_per_s + region.writes_per_s + IDLE_OPS,
-        site = not records.are_all_of(namespaces, region.start_key, region.end_key) and site_of(layout, region, up, sites) or nil })
+        site = not records.are_all_of(homes, region.start_key, region.end_key) and site_of(layout, region, up, sites) or nil })
     end
     after = page[1] and page[#page].end_key and page[#page].start_key
   until not after

@@ -393,7 +393,7 @@ static err_t find_changes(struct call *c)
 
 static err_t group_changes(struct call *c)
 {
-    standby_changes_group(c->bytes[0], &c->in[1], c->ret);
+    standby_changes_group(c->bytes[0], &c->in[1], &c->in[2], c->ret);
     return ERR_OK;
 }
 

@@ -5,16 +5,25 @@
 #include "base/codec.h"
 #include "base/mode.h"
 #include "base/must.h"
+#include "node/record.h"
 #include "txn/row.h"
 
-void standby_changes_group(struct bytes changes, const struct value *starts, struct value *ret)
+static const struct value *find_namespace(const struct value *all, uint32_t id)
+{
+    size_t at = array_search(i, all->count, value_get_u64(&all->items[i], "id", 0) < id);
+    return at < all->count && value_get_u64(&all->items[at], "id", 0) == id ? &all->items[at]
+                                                                            : NULL;
+}
+
+void standby_changes_group(struct bytes changes, const struct value *starts,
+                           const struct value *with_records, struct value *ret)
 {
     struct backup_change change;
-    struct buf key = { 0 };
+    struct buf key = { 0 }, stripped = { 0 };
     value_put_list(ret);
     for (size_t i = 0; i < starts->count; i++)
         value_put_text(value_add(ret), "");
-    for (struct bytes before = changes; backup_change_take(&changes, &change); before = changes) {
+    while (backup_change_take(&changes, &change)) {
         uint8_t id[sizeof change.row.ns];
         store_u32_be(id, change.row.ns);
         buf_clear(&key);
@@ -23,18 +32,17 @@ void standby_changes_group(struct bytes changes, const struct value *starts, str
         size_t next =
             array_search(i, starts->count,
                          bytes_compare(buf_bytes(&starts->items[i].bytes), buf_bytes(&key)) <= 0);
+        if (change.row.kind == BACKUP_VERSIONED &&
+            find_namespace(with_records, change.row.ns) != NULL) {
+            buf_clear(&stripped);
+            http_record_strip(change.row.version, change.row.value, &stripped);
+            change.row.value = buf_bytes(&stripped);
+        }
         if (next > 0)
-            must_append(&ret->items[next - 1].bytes,
-                        bytes_from(before.data, before.len - changes.len));
+            backup_change_put(&ret->items[next - 1].bytes, &change);
     }
+    buf_free(&stripped);
     buf_free(&key);
-}
-
-static const struct value *find_namespace(const struct value *all, uint32_t id)
-{
-    size_t at = array_search(i, all->count, value_get_u64(&all->items[i], "id", 0) < id);
-    return at < all->count && value_get_u64(&all->items[at], "id", 0) == id ? &all->items[at]
-                                                                            : NULL;
 }
 
 /* The commit of a timer removes the side row that had the timer, or leaves the next one there. That of a call over

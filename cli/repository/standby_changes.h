@@ -4,8 +4,10 @@
 #include "base/value.h"
 
 /* Divides changes by ranges of keys, and keeps their order within each. `starts`: the first encoded key of each range,
- * ascending. Sets `ret` to a list with the changes of each range. Those before the first range are left out. */
-void standby_changes_group(struct bytes changes, const struct value *starts, struct value *ret);
+ * ascending. Sets `ret` to a list with the changes of each range. Those before the first range are left out.
+ * `with_records`: { id } of the namespaces whose rows lose their results (node/record.h), by ascending id. */
+void standby_changes_group(struct bytes changes, const struct value *starts,
+                           const struct value *with_records, struct value *ret);
 
 /* Returns the stamp of the last change that must be of a client; 0: there is none. So expiry, locks and the removal of
  * tombstones do not count, nor does what a timer may have written. `namespaces`: { id, mode, has_timers } by ascending

@@ -1,7 +1,7 @@
 # A node: handlers over the region, metrics, HTTP, console, and the process around them.
 add_layer(node USES base backup assert eventual txn env fields proto decode raft mvcc catalog storage net region pd script config tls uv
   LINKS PkgConfig::libmicrohttpd PkgConfig::libzstd
-  FACE bare.h cgroup.h command.h evidence.h machine.h main.h node.h console.h http/sim_http.h monitoring/day.h monitoring/heat.h
+  FACE bare.h cgroup.h command.h evidence.h machine.h main.h node.h console.h http/record.h http/sim_http.h monitoring/day.h monitoring/heat.h
   SOURCES allocator.c ballast.c bare.c calls.c cgroup.c console.c empty.c evidence.c handover.c init.c leader_call.c machine.c main.c namespaces.c node.c pd_requests.c periodic.c serve.c
           fan_out.c hot.c send.c service.c slow.c supervisor.c tso.c
           access/access.c access/attempts.c access/audit.c access/enroll.c access/hosts.c access/login.c access/misuse.c
@@ -24,7 +24,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           eventual/stamp.c eventual/write.c
           hashed/hashed.c hashed/page.c hashed/scan.c hashed/write.c
           http/access.c http/assertions.c http/call.c http/conn.c http/http.c http/overview.c http/tunnel.c http/verbs.c
-          http/data_answer.c http/data_request.c http/sim_http.c http/steps.c
+          http/data_answer.c http/data_request.c http/record.c http/sim_http.c http/steps.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/day.c monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c monitoring/tenants.c monitoring/top.c

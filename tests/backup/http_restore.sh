@@ -18,11 +18,11 @@ until_says '"sum":"1"' adds first
 until_does "$f" backup create "$tmp/backup"
 cluster_kill_all
 
-case_of 'a new cluster gets the records, so a repeat has the first result'
+case_of 'a new cluster gets the records, so a repeat is not done again'
 cluster_run "$tmp/new" 2 "$common"
 until_does "$f" kv scan
 run 0 "$f" restore "$tmp/backup"
-until_says '"sum":"1"' adds first
+until_says 'before the namespace was restored' adds first
 until_says '"sum":"2"' adds second
 
 case_of 'a cluster that has these namespaces keeps its own'

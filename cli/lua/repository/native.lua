@@ -40,7 +40,7 @@ local cli = require 'cli'
 ---@field unseal fun(box: string, secret: string): string
 ---@field largest_change fun(changes: string): number  its bytes
 ---@field divide_changes fun(changes: string): { rows: string, settings: repository.SettingRow[] }
----@field group_changes fun(changes: string, starts: string[]): string[]  this and the next are described in standby_changes.h
+---@field group_changes fun(changes: string, starts: string[], with_records: table[]): string[]  this and the next: see standby_changes.h
 ---@field last_client_write fun(changes: string, namespaces: table[]): any
 ---@field find_changes fun(rows: string, query: table): { stamp: any, event: string, key: string?, bytes: integer }[]
 ---@field write_standby fun(order: repository.StandbyOrder): any  the last sequence number

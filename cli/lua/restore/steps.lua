@@ -13,6 +13,7 @@ local marks = require 'restore.mark'
 local native = require 'repository.native'
 local policy = require 'restore.policy'
 local protection = require 'restore.protection'
+local records = require 'lib.rules.records'
 local stamps = require 'repository.stamps'
 local targets = require 'restore.targets'
 
@@ -220,7 +221,7 @@ local function write_rows(r)
       id = source.id, name = target.name, mode = source.mode, ['function'] = source['function'], target = targets.id_of_rows(target),
       new_mode = target.mode.text, lacks_late_slots = not target.is_late, fills = target.fills ~= nil,
       slots = target.fills and target.fills.slots, gets_no_rows = target.gets_no_rows or r.is_all_written,
-      warns_of_timers = source.app ~= '' and not target.still_ms,
+      warns_of_timers = source.app ~= '' and not target.still_ms, has_records = records.OF_HTTP[source.name],
     }
   end
   local written = native.write_backup(r.backup.chain, {

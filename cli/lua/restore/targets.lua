@@ -14,12 +14,12 @@ local client = require 'client'
 local copies = require 'lib.rules.copies'
 local hex = require 'repository.hex'
 local native = require 'repository.native'
+local records = require 'lib.rules.records'
 
 local targets = {}
 
 local DEFAULT_ID = 1
 local FILL_VERSION, LATE_SLOTS_VERSION, ORIGIN_VERSION = 3, 3, 8 -- of the cluster
-local MADE_BY_NODES = { ['http-idempotency'] = true, ['http-idempotency-records'] = true } -- also right after they were dropped
 local DROP_HINT = '. If it was dropped, restore from a repository with --at and an earlier time, which `flotilla backup changes '
   .. '--event drop` finds'
 
@@ -145,7 +145,7 @@ end
 ---@param is_whole boolean  all namespaces are restored
 ---@param version integer
 function targets.check_fill(target, is_continued, is_whole, version)
-  target.gets_no_rows = is_whole and MADE_BY_NODES[target.name]
+  target.gets_no_rows = is_whole and records.OF_HTTP[target.name] -- nodes make these, also right after they were dropped
   if target.gets_no_rows then
     return cli.warn('the namespace "%s" exists, and keeps its own rows: an HTTP write from before the backup is done again if it is '
       .. 'repeated', target.name)

@@ -70,6 +70,7 @@ local PEERS_MAX = 9
 ---@field namespaces integer  the greatest id of the namespaces that it was made for
 ---@field patterns? string[]  a new namespace that fits one may be in a rule that forbids stores, so it waits for the next table
 ---@field followers? integer[]  the ids of the namespaces whose keys are placed like other keys (lib/rules/records.lua)
+---@field unfollowed? integer[]  of records.unfollowed()
 ---@field version? integer  of the cluster, if it needs more than 3
 ---@field max_down_ms? integer  the greatest of the rules: for so long the PD leader saves a store's silence for the next one
 ---@field machines? integer[]  if stores share machines: for each store the first column of its machine
@@ -455,7 +456,7 @@ local function find_shortages(saved, segments, stores, namespaces, report)
   for i, segment in ipairs(segments) do
     local to = segments[i + 1] and segments[i + 1].from
     local replicas = replicas_in(namespaces, by_id, saved.namespaces, segment.from, to)
-    local has_records = records.are_all_of(namespaces, segment.from, to)
+    local has_records = records.are_all_of(saved.followers, segment.from, to)
     local alike, kind = known[segment.rules] or {}, has_records and 'records' or replicas
     bytes[i] = alike[kind] or check_segment(saved, segment, stores, replicas, has_records and report_for_records or report)
     known[segment.rules], alike[kind] = alike, bytes[i]
@@ -564,7 +565,7 @@ function hard.tabulate(rules, digest, stores, namespaces)
     if rule.given.max_down_ms then saved.max_down_ms = math.max(rule.given.max_down_ms --[[@as number]], saved.max_down_ms or 0) end
     read_labels(rule, stores)
   end
-  saved.patterns = patterns_of(saved.rules)
+  saved.patterns, saved.unfollowed = patterns_of(saved.rules), records.unfollowed(saved.rules, namespaces)
   saved.usable = saved.version and table.concat(usable)
   local function check(segment, replicas, note) check_segment(saved, segment, stores, replicas, note) end
   local segments = rows:set_failing_apart(saved, check)

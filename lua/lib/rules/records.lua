@@ -6,6 +6,7 @@
 --   [ eu/ )               [ shop eu/ )                   the scope of a rule, and what it gets in addition
 --
 -- The journal of a standby has recent rows of all namespaces, under keys of the same form.
+local families = require 'lib.families'
 local ranges = require 'lib.rules.ranges'
 local scopes = require 'lib.rules.scopes'
 
@@ -16,13 +17,26 @@ local FOLLOWED_PIECES_MAX = 1000 -- in the scopes of all rules: each costs regio
 local ALL = { '', ranges.END }
 
 records.NAMES = { HTTP, JOURNAL }
+records.OF_HTTP = { ['http-idempotency'] = true, [HTTP] = true } -- before cluster version 5 the first had the records
+
+--- Returns the namespace of the HTTP records, or else those that are being restored as that, by ascending id. These must be
+--- placed already, because they take records as soon as they get the name.
+---@param namespaces table<string, kv.Namespace>
+---@return kv.Namespace[]
+local function http_homes(namespaces)
+  local list = { namespaces[HTTP] }
+  for name, it in pairs(list[1] and {} or namespaces) do list[#list + 1] = families.restored_as(name) == HTTP and it or nil end
+  table.sort(list, function(a, b) return a.id < b.id end)
+  return list
+end
 
 --- Returns the ids of the namespaces with records; nil if there are none.
 ---@param namespaces table<string, kv.Namespace>
 ---@return integer[]?
 function records.homes(namespaces)
   local ids = {}
-  for _, name in ipairs(records.NAMES) do ids[#ids + 1] = namespaces[name] and namespaces[name].id end
+  for i, home in ipairs(http_homes(namespaces)) do ids[i] = home.id end
+  ids[#ids + 1] = namespaces[JOURNAL] and namespaces[JOURNAL].id
   return ids[1] and ids
 end
 
@@ -33,13 +47,24 @@ local function both(a, b) return ranges.minus(ALL, ranges.minus(ranges.minus(ALL
 
 --- Returns the keys whose HTTP records follow no rule: one for fewer replicas may allow too few stores for the records.
 ---@param namespaces table<string, kv.Namespace>
+---@param home kv.Namespace
 ---@return kv.Bounds
-local function with_fewer_replicas(namespaces)
-  local starts, ends, home = {}, {}, namespaces[HTTP]
+local function with_fewer_replicas(namespaces, home)
+  local starts, ends = {}, {}
   for _, it in pairs(namespaces) do
     if it.replicas < home.replicas then starts[#starts + 1], ends[#ends + 1] = scopes.encode(it.id), scopes.encode(it.id + 1) end
   end
   return ranges.union(starts, ends)
+end
+
+--- Returns the keys of the records for some keys.
+---@param home integer  the id of their namespace
+---@param bounds kv.Bounds
+---@return kv.Bounds
+local function in_home(home, bounds)
+  local theirs = {}
+  for i, key in ipairs(bounds) do theirs[i] = key == ranges.END and scopes.encode(home + 1) or scopes.encode(home, key) end
+  return theirs
 end
 
 --- Returns a function that adds to a range of a rule the records of its keys.
@@ -49,18 +74,14 @@ end
 function records.adder(rules, namespaces)
   local homes, pieces = { namespaces[JOURNAL] and { id = namespaces[JOURNAL].id, left_out = {} } }, 0
   for _, rule in ipairs(rules) do pieces = pieces + #rule.scope.bounds / 2 end
-  if namespaces[HTTP] and pieces <= FOLLOWED_PIECES_MAX then
-    homes[#homes + 1] = { id = namespaces[HTTP].id, left_out = with_fewer_replicas(namespaces) }
+  for _, home in ipairs(pieces <= FOLLOWED_PIECES_MAX and http_homes(namespaces) or {}) do
+    homes[#homes + 1] = { id = home.id, left_out = with_fewer_replicas(namespaces, home) }
   end
   if not homes[1] then return function(range) return range end end
 
   local function records_of(bounds)
     local sum = {}
-    for _, home in ipairs(homes) do
-      local theirs = ranges.minus(bounds, home.left_out)
-      for i, key in ipairs(theirs) do theirs[i] = key == ranges.END and scopes.encode(home.id + 1) or scopes.encode(home.id, key) end
-      sum = both(sum, theirs)
-    end
+    for _, home in ipairs(homes) do sum = both(sum, in_home(home.id, ranges.minus(bounds, home.left_out))) end
     return sum
   end
   local all = records_of(ALL)
@@ -73,13 +94,38 @@ function records.adder(rules, namespaces)
   end
 end
 
---- Returns true if the range has only records.
+--- Returns the namespaces with a key that a rule keeps from some stores, but not its HTTP record. Nodes store no values in their
+--- records (runtime/pd/plan/unfollowed.h).
+---@param rows kv.TableRule[]
 ---@param namespaces table<string, kv.Namespace>
+---@return integer[]?  ascending ids that alternately begin and end a range; nil if there are none
+function records.unfollowed(rows, namespaces)
+  local newest = table.remove(http_homes(namespaces))
+  if not newest then return nil end
+  local home, own, starts, ends, ids = newest.id, {}, {}, {}, {}
+  for _, id in ipairs(records.homes(namespaces) or {}) do own = both(own, { scopes.encode(id), scopes.encode(id + 1) }) end
+  for _, row in ipairs(rows) do
+    local bounds = row.voter and row.learner and ranges.bounds(row) or {}
+    for i, key in ipairs(ranges.minus(in_home(home, ranges.minus(bounds, own)), bounds)) do
+      local id, rest = scopes.decode(key:sub(5))
+      if i % 2 == 1 then
+        starts[#starts + 1] = scopes.encode(id)
+      else
+        ends[#ends + 1] = key == scopes.encode(home + 1) and ranges.END or scopes.encode(rest == '' and id or id + 1)
+      end
+    end
+  end
+  for i, key in ipairs(ranges.union(starts, ends)) do ids[i] = key ~= ranges.END and scopes.decode(key) or nil end
+  return ids[1] and ids
+end
+
+--- Returns true if the range has only records.
+---@param homes integer[]?  of records.homes()
 ---@param from string
 ---@param to? string
 ---@return boolean
-function records.are_all_of(namespaces, from, to)
-  for _, id in ipairs(to and records.homes(namespaces) or {}) do
+function records.are_all_of(homes, from, to)
+  for _, id in ipairs(to and homes or {}) do
     if from >= scopes.encode(id) and to <= scopes.encode(id + 1) then return true end
   end
   return false

@@ -514,6 +514,10 @@ static err_t check_access(struct http_call *call, struct storage_namespace *ns, 
     if (rc == ERR_OK && s->pointer.key.len > 0 && s->data == NULL) {
         struct http_own_namespaces own = { 0 };
         rc = http_access_find_own_namespaces(n, /* may_create */ call->retries % 10 == 0, &own, e);
+        /* Only then does this node know what their records may have. */
+        const struct pd_admissions *admitted = &node_pd_client_metadata(n->pd_client)->admissions;
+        rc = rc == ERR_OK ? pd_admissions_check(admitted, own.records, e) : rc;
+        rc = rc == ERR_OK ? pd_admissions_check(admitted, call->data.ns, e) : rc;
         s->record_ns = own.records;
         s->pointer.ns = own.pointers;
         s->pointer.is_needed = own.pointers < own.records;

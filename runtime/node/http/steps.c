@@ -11,8 +11,10 @@
 #include "fields/kvrpc.h"
 #include "fields/txnpb.h"
 #include "net/status.h"
+#include "pd/unfollowed.h"
 #include "procedure/procedures.h"
 #include "proto/txnpb.h"
+#include "record.h"
 #include "storage/state.h"
 #include "txn/entries.h"
 
@@ -24,22 +26,11 @@ enum {
     RECORD_TTL_MS = 24 * 3600 * 1000,
 };
 
-#define NOT_KEPT                                                                                   \
-    "; its result was not kept, because of a hard rule: let such calls use a key under it first"
-
-/* The fields of a record or pointer. They are stored: never reuse a number. */
-enum {
-    FINGERPRINT = 1,
-    CLIENT,
-    SEQ,
-    IS_SHARED,
-    EXTRA,
-    RESULTS,
-    DELETED,
-    RESPONSE,
-    POINTS_TO,
-    REPLY_AT
-};
+#define NOT_KEPT     "; its result was not kept, because of a hard rule: "
+#define STORES_READS "nothing was done, because an Idempotency-Key stores what a transaction reads "
+#define UNFOLLOWED                                                                                 \
+    "give the namespace as many replicas as " NODE_RECORDS_NAMESPACE                               \
+    ", and all rules at most 1,000 ranges"
 
 static void set_buf(struct buf *to, struct bytes bytes)
 {
@@ -52,11 +43,17 @@ static bool has_key(const struct http_steps *s)
     return s->pointer.key.len > 0;
 }
 
+static bool is_unfollowed(const struct http_steps *s, const struct http_moment *now)
+{
+    return now->boundaries != NULL && pd_boundaries_is_unfollowed(now->boundaries, s->data->ns);
+}
+
 /* Returns false if the request has a record, and a hard rule may keep the value of `key` from its stores. */
 static bool may_record(const struct http_steps *s, const struct http_moment *now, struct bytes key)
 {
     return !has_key(s) || now->boundaries == NULL ||
-           pd_boundaries_allow(now->boundaries, s->data->ns, buf_bytes(&s->data->first_key), key);
+           (!is_unfollowed(s, now) &&
+            pd_boundaries_allow(now->boundaries, s->data->ns, buf_bytes(&s->data->first_key), key));
 }
 
 static uint64_t wait_left_ms(const struct http_steps *s, const struct http_moment *now)
@@ -262,9 +259,11 @@ static enum http_step take_page(struct http_steps *s, const struct http_moment *
         if (deletes || may_record(s, now, from_pb(r->rows[i]->key)))
             continue;
         set_error(s, ERR_FAILED_PRECONDITION,
-                  "nothing was done, because an Idempotency-Key stores what a transaction reads "
-                  "beside its first write, where a hard rule forbids that: begin the writes with a "
-                  "key under that rule, or call a procedure");
+                  is_unfollowed(s, now) ? STORES_READS
+                      "where a hard rule forbids that: call a procedure, or " UNFOLLOWED
+                                        : STORES_READS
+                      "beside its first write, where a hard rule forbids that: begin "
+                      "the writes with a key under that rule, or call a procedure");
         return give_up(s);
     }
     check_page(s, q, r);
@@ -410,33 +409,49 @@ static struct bytes home_of(const struct http_steps *s)
 
 enum place { IN_RECORD, BESIDE_HOME, NOWHERE };
 
+static bool may_record_sum(const struct http_steps *s, const struct http_moment *now)
+{
+    struct pb_field f;
+    for (struct bytes in = s->request; pb_next(&in, &f);)
+        if (f.number == PB_TXN_REQUEST_WRITES &&
+            pb_last(f.bytes, PB_TXN_WRITE_KIND).value == TXN_WRITE_ADD &&
+            !may_record(s, now, pb_last(f.bytes, PB_TXN_WRITE_KEY).bytes))
+            return false;
+    return true;
+}
+
 /* Returns where the hard rules allow the response. */
 static enum place place_response(const struct http_steps *s, const struct http_moment *now)
 {
     struct bytes response = buf_bytes(&s->response);
+    if (s->data->has_add && net_status_of(response).code == ERR_OK)
+        return may_record_sum(s, now) ? IN_RECORD : NOWHERE;
     if (s->data->op != DATA_CALL ||
         !procedure_result_has_data(pb_last(response, PB_CALL_RESPONSE_RESULT).bytes))
         return IN_RECORD;
-    if (pb_last(response, PB_CALL_RESPONSE_IS_UNSTORED).value != 0)
+    if (pb_last(response, PB_CALL_RESPONSE_IS_UNSTORED).value != 0 || is_unfollowed(s, now))
         return NOWHERE;
     return may_record(s, now, home_of(s))  ? IN_RECORD
            : s->record_ns != s->pointer.ns ? BESIDE_HOME
                                            : NOWHERE;
 }
 
-/* Appends the response for repeats: without the result of a call, if that must not be in the record. */
+/* Appends the response for repeats: without a sum or the result of a call, if that must not be in the record. */
 static void put_response(const struct http_steps *s, const struct http_moment *now, struct buf *out)
 {
     struct bytes response = buf_bytes(&s->response);
     err_t rc = net_status_of(response).code;
     struct buf status = { 0 };
-    if (place_response(s, now) != IN_RECORD)
-        must(net_status_append(&status, rc == ERR_OK ? ERR_RESULT_LOST : rc,
-                               rc == ERR_OK ? "the call was done: do not call it again" NOT_KEPT
-                                            : "nothing was done" NOT_KEPT,
+    if (place_response(s, now) != IN_RECORD) {
+        char *text = must_format(
+            "%s" NOT_KEPT "%s", rc == ERR_OK ? "it was done: do not repeat it" : "nothing was done",
+            is_unfollowed(s, now) ? UNFOLLOWED : "let such requests use a key under it first");
+        must(net_status_append(&status, rc == ERR_OK ? ERR_RESULT_LOST : rc, text,
                                /* backoff_ms */ 0));
-    pb_append_bytes(out, RESPONSE, status.len > 0 ? buf_bytes(&status) : response);
-    pb_append_bytes(out, REPLY_AT, buf_bytes(&s->reply_key));
+        free(text);
+    }
+    pb_append_bytes(out, HTTP_RECORD_RESPONSE, status.len > 0 ? buf_bytes(&status) : response);
+    pb_append_bytes(out, HTTP_RECORD_REPLY_AT, buf_bytes(&s->reply_key));
     buf_free(&status);
 }
 
@@ -445,16 +460,16 @@ static void put_record(const struct http_steps *s, const struct http_moment *now
     const struct digest fingerprint = fingerprint_of(s);
     bool has_result = s->state == STEP_RECORD && !s->record.is_void;
     struct buf value = { 0 };
-    pb_append_bytes(&value, FINGERPRINT, bytes_from(fingerprint.bytes, DIGEST_SIZE));
-    pb_append_fixed64(&value, CLIENT, s->once.client);
-    pb_append_fixed64(&value, SEQ, s->once.seq);
-    pb_append_u64(&value, IS_SHARED, s->record.is_shared);
+    pb_append_bytes(&value, HTTP_RECORD_FINGERPRINT, bytes_from(fingerprint.bytes, DIGEST_SIZE));
+    pb_append_fixed64(&value, HTTP_RECORD_CLIENT, s->once.client);
+    pb_append_fixed64(&value, HTTP_RECORD_SEQ, s->once.seq);
+    pb_append_u64(&value, HTTP_RECORD_IS_SHARED, s->record.is_shared);
     if (has_result)
         put_response(s, now, &value);
     else
-        pb_append_bytes(&value, EXTRA, buf_bytes(&s->extra));
-    pb_append_bytes(&value, RESULTS, buf_bytes(&s->data->results));
-    pb_append_u64(&value, DELETED, s->data->deleted);
+        pb_append_bytes(&value, HTTP_RECORD_EXTRA, buf_bytes(&s->extra));
+    pb_append_bytes(&value, HTTP_RECORD_RESULTS, buf_bytes(&s->data->results));
+    pb_append_u64(&value, HTTP_RECORD_DELETED, s->data->deleted);
     if (s->record.is_void)
         buf_clear(&value);
     /* A result needs no check: nobody may give up its number. */
@@ -494,22 +509,23 @@ static enum http_step take_record(struct http_steps *s, const struct http_moment
         begin_attempt(s, now);
         return HTTP_STEP_NEXT;
     }
-    if (!bytes_equal(pb_last(record, FINGERPRINT).bytes,
+    if (!bytes_equal(pb_last(record, HTTP_RECORD_FINGERPRINT).bytes,
                      bytes_from(fingerprint.bytes, DIGEST_SIZE)))
         return refuse_other_request(s);
-    set_buf(&s->extra, pb_last(record, EXTRA).bytes);
-    set_buf(&s->response, pb_last(record, RESPONSE).bytes);
-    set_buf(&s->data->results, pb_last(record, RESULTS).bytes);
-    s->data->deleted = pb_last(record, DELETED).value;
+    set_buf(&s->extra, pb_last(record, HTTP_RECORD_EXTRA).bytes);
+    set_buf(&s->response, pb_last(record, HTTP_RECORD_RESPONSE).bytes);
+    set_buf(&s->data->results, pb_last(record, HTTP_RECORD_RESULTS).bytes);
+    s->data->deleted = pb_last(record, HTTP_RECORD_DELETED).value;
     if (s->response.len > 0) {
         net_once_release(&s->hold, /* is_needed */ false);
-        set_buf(&s->reply_key, pb_last(record, REPLY_AT).bytes);
+        set_buf(&s->reply_key, pb_last(record, HTTP_RECORD_REPLY_AT).bytes);
         if (s->reply_key.len == 0)
             return HTTP_STEP_DONE;
         s->state = STEP_LOOK_AT_REPLY;
         return HTTP_STEP_NEXT;
     }
-    uint64_t before = pb_last(record, SEQ).value - 1, client = pb_last(record, CLIENT).value;
+    uint64_t before = pb_last(record, HTTP_RECORD_SEQ).value - 1,
+             client = pb_last(record, HTTP_RECORD_CLIENT).value;
     if (client == 0 || before == UINT64_MAX) {
         set_error(s, ERR_CORRUPTION,
                   "the record of this Idempotency-Key is damaged: take a new key");
@@ -519,7 +535,7 @@ static enum http_step take_record(struct http_steps *s, const struct http_moment
     net_once_number(&s->once, client, &before, /* stamp */ 0);
     net_once_doubt(&s->once);
     s->record.is_shared = true;
-    s->state = pb_last(record, IS_SHARED).value != 0 ? STEP_SEND : STEP_CLAIM;
+    s->state = pb_last(record, HTTP_RECORD_IS_SHARED).value != 0 ? STEP_SEND : STEP_CLAIM;
     return HTTP_STEP_NEXT;
 }
 
@@ -601,9 +617,9 @@ static void put_pointer(const struct http_steps *s, struct buf *out)
     struct buf value = { 0 }, result = { 0 };
     must(net_status_append(&result, ERR_UNDETERMINED, "repeat it on an upgraded node",
                            /* backoff_ms */ 0));
-    pb_append_bytes(&value, FINGERPRINT, bytes_from(fingerprint.bytes, DIGEST_SIZE));
-    pb_append_bytes(&value, RESPONSE, buf_bytes(&result));
-    pb_append_bytes(&value, POINTS_TO, buf_bytes(&s->record_key));
+    pb_append_bytes(&value, HTTP_RECORD_FINGERPRINT, bytes_from(fingerprint.bytes, DIGEST_SIZE));
+    pb_append_bytes(&value, HTTP_RECORD_RESPONSE, buf_bytes(&result));
+    pb_append_bytes(&value, HTTP_RECORD_POINTS_TO, buf_bytes(&s->record_key));
     put_row(s->pointer.ns, &s->pointer.row, &value, &s->pointer.version, out);
     buf_free(&result);
     buf_free(&value);
@@ -611,7 +627,7 @@ static void put_pointer(const struct http_steps *s, struct buf *out)
 
 static void take_pointer(struct http_steps *s, struct bytes row)
 {
-    struct bytes to = pb_last(pb_last(row, PB_TXN_ROW_VALUE).bytes, POINTS_TO).bytes;
+    struct bytes to = pb_last(pb_last(row, PB_TXN_ROW_VALUE).bytes, HTTP_RECORD_POINTS_TO).bytes;
     s->pointer.version = pb_last(row, PB_TXN_ROW_VERSION).value;
     set_buf(&s->pointer.other, to);
     if (s->pointer.version == 0)
@@ -641,9 +657,8 @@ static enum http_step answer_for_pointer(struct http_steps *s, const struct http
     } else if (has_other && has_same_namespace(s)) {
         return refuse_other_request(s);
     } else if (has_other && s->pointer.is_restored) {
-        set_error(s, ERR_UNDETERMINED,
-                  "this Idempotency-Key was used before the namespace was restored, so the backup "
-                  "may have had the write: read the keys, and take a new one if it is missing");
+        buf_clear(&s->response);
+        http_record_put_restored(&s->response);
         return HTTP_STEP_DONE;
     } else if (rc == ERR_OK) {
         s->state = s->state == STEP_POINT ? STEP_LOOK : STEP_POINT;
@@ -684,12 +699,11 @@ static struct net_once_response read_response(const struct http_steps *s, err_t 
     };
 }
 
-/* Returns the first key that has the rules of `key`, which must have some. */
+/* Returns the first key that has the rules of `key`. */
 static struct bytes start_of_rules(const struct pd_boundaries *b, uint32_t ns, struct bytes key)
 {
     size_t after = array_search(i, b->count, storage_key_compare(ns, key, b->items[i].from) >= 0);
-    assert(after > 0);
-    struct bytes from = b->items[after - 1].from;
+    struct bytes from = after > 0 ? b->items[after - 1].from : BYTES("");
     return storage_key_compare(ns, BYTES(""), from) < 0
                ? bytes_from(from.data + sizeof ns, from.len - sizeof ns)
                : BYTES("");

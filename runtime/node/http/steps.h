@@ -20,6 +20,7 @@
  * The key of a record begins with the request's first key, so that rules keep both in one place
  * (lua/lib/rules/records.lua). It gets no values of keys that have further rules. If the home of a call is such a key,
  * its *reply* is a row that begins with the home. RECORD_REPLY writes that before RECORD, and a repeat reads it.
+ * Where rules cannot place the records (pd/unfollowed.h), these get no values at all.
  *
  * Another request with the same idempotency key may have another first key. To refuse it,
  * a *pointer* to the record is stored under the idempotency key alone, before LOOK:
@@ -27,7 +28,8 @@
  *   POINT --there is a row--> LOOK_AT_POINTER --to another record--> LOOK_AT_OTHER --there is none--> POINT
  *
  * A restore gives a namespace another id, and so its writes other records. From cluster version 8 on, the key of a
- * pointer has the name of the namespace instead. So a repeat finds the old record, and is not done again.
+ * pointer has the name of the namespace instead. So a repeat finds the old record, and is not done again. Restored
+ * records have no results (record.h).
  *
  * A write goes on without its pointer if that is out of reach. Before cluster version 5 the row of the pointer was the
  * record itself. A write that finds such a record uses it, so it must not go on while there may be any. */

@@ -4,10 +4,12 @@
 #include "base/codec.h"
 #include "base/must.h"
 #include "pd/rules.h"
+#include "pd/unfollowed.h"
 #include "storage/state.h"
 
 #define UNKNOWN BYTES("?") /* in place of a list of rules */
-enum { ID_BYTES = 4, RULE_BYTES = 2 };
+enum { ID_BYTES = 4, RULE_BYTES = 2, UNFOLLOWED_IDS_MAX = 999 };
+#define UNFOLLOWED_NS UINT32_MAX
 
 /* ---- Making them ---- */
 
@@ -46,6 +48,26 @@ static bool begins_inside_namespace(const struct pd_rules *t, size_t segment)
     return true;
 }
 
+/* The ids alternately begin and end a range. The limit is odd, so beyond it all namespaces count. */
+static void put_unfollowed(const struct value *ids, struct buf *packed)
+{
+    uint8_t key[2 * ID_BYTES];
+    store_u32_be(key, UNFOLLOWED_NS);
+    if (ids == NULL || ids->kind != VALUE_LIST)
+        return;
+    put_sized(packed, bytes_from(key, ID_BYTES));
+    put_sized(packed, BYTES(""));
+    for (size_t i = 0; i < ids->count && i < UNFOLLOWED_IDS_MAX; i++) {
+        const struct value *id = &ids->items[i];
+        if (id->kind != VALUE_NUMBER || !(id->number >= 0 && id->number <= UINT32_MAX) ||
+            (i > 0 && (uint32_t)id->number <= load_u32_be(key + ID_BYTES)))
+            return;
+        store_u32_be(key + ID_BYTES, (uint32_t)id->number);
+        put_sized(packed, bytes_from(key, sizeof key));
+        put_sized(packed, i % 2 == 0 ? UNKNOWN : BYTES(""));
+    }
+}
+
 void pd_boundaries_make(const struct pd_rules *t, struct pd_boundaries *ret)
 {
     size_t count = t != NULL ? t->segment_count : 0;
@@ -57,12 +79,14 @@ void pd_boundaries_make(const struct pd_rules *t, struct pd_boundaries *ret)
     for (size_t i = 0; i < count && !bytes_equal(last, UNKNOWN); i++) {
         struct bytes rules = buf_bytes(&lists[i]);
         if (bytes_equal(rules, last) ||
+            storage_key_compare(UNFOLLOWED_NS, BYTES(""), t->segments[i].from) <= 0 ||
             !(begins_inside_namespace(t, i) || begins_inside_namespace(t, i + 1)))
             continue;
         last = packed.len + rules.len < PD_BOUNDARIES_BYTES_MAX ? rules : UNKNOWN;
         put_sized(&packed, t->segments[i].from);
         put_sized(&packed, last);
     }
+    put_unfollowed(t != NULL ? value_get(t->tree, "unfollowed") : NULL, &packed);
     must(pd_boundaries_read(buf_bytes(&packed), ret) ? ERR_OK : ERR_INTERNAL);
     for (size_t i = 0; i < count; i++)
         buf_free(&lists[i]);
@@ -126,6 +150,14 @@ bool pd_boundaries_allow(const struct pd_boundaries *b, uint32_t ns, struct byte
 {
     return bytes_equal(place, key) || has_all(rules_after(b, count_boundaries(b, ns, place)),
                                               rules_after(b, count_boundaries(b, ns, key)));
+}
+
+bool pd_boundaries_is_unfollowed(const struct pd_boundaries *b, uint32_t ns)
+{
+    uint8_t id[ID_BYTES];
+    store_u32_be(id, ns);
+    size_t i = count_boundaries(b, UNFOLLOWED_NS, bytes_from(id, sizeof id));
+    return i > count_boundaries(b, UNFOLLOWED_NS, BYTES("")) && rules_after(b, i).len > 0;
 }
 
 bool pd_boundaries_allow_range(const struct pd_boundaries *b, uint32_t ns, struct bytes place,

@@ -3,20 +3,21 @@
 #include "base/must.h"
 #include "base/test.h"
 #include "pd/rules.h"
+#include "pd/unfollowed.h"
 
 enum { SHOP = 0x31303030 }; /* "1000" */
 #define HOLD "\"voter\":\"\\u0000\",\"learner\":\"\\u0000\""
 #define RULE(from, to, fields)                                                                     \
     "{\"name\":\"r\",\"reasons\":[],\"from\":\"" from "\",\"to\":\"" to "\"," fields "}"
 
-static struct pd_boundaries boundaries_of(const char *rules)
+static struct pd_boundaries boundaries_with(const char *rules, const char *fields)
 {
     struct buf json = { 0 }, row = { 0 };
     struct value *tree;
     struct pd_rules *table;
     struct pd_boundaries made, read;
     struct err e = { 0 };
-    must_printf(&json, "{\"values\":{},\"rules\":[%s]}", rules);
+    must_printf(&json, "{\"values\":{},\"rules\":[%s]%s}", rules, fields);
     CHECK_OK(value_from_json(buf_bytes(&json), &tree, &e), e);
     value_put_u64(value_add(value_set_list(tree, "stores")), 1);
     CHECK_EQ(value_pack(tree, &row), ERR_OK);
@@ -29,6 +30,11 @@ static struct pd_boundaries boundaries_of(const char *rules)
     buf_free(&json);
     buf_free(&row);
     return read;
+}
+
+static struct pd_boundaries boundaries_of(const char *rules)
+{
+    return boundaries_with(rules, "");
 }
 
 static bool allows(const struct pd_boundaries *b, const char *place, const char *key)
@@ -79,8 +85,19 @@ TEST(keys_beyond_the_limit_are_allowed_nowhere_else)
     struct pd_boundaries b = boundaries_of((const char *)rules.data);
     CHECK(b.packed.len < PD_BOUNDARIES_BYTES_MAX + 1000);
     CHECK(allows(&b, "0001", "0011") && !allows(&b, "0001", "1981") && !allows(&b, "1971", "1981"));
+    CHECK(!pd_boundaries_is_unfollowed(&b, SHOP));
     pd_boundaries_free(&b);
     buf_free(&rules);
+}
+
+TEST(nodes_learn_the_namespaces_whose_records_follow_no_rule)
+{
+    struct pd_boundaries b =
+        boundaries_with(RULE("1000e", "1000f", HOLD), ",\"unfollowed\":[2,4,7]");
+    for (uint32_t ns = 1; ns < 9; ns++)
+        CHECK(pd_boundaries_is_unfollowed(&b, ns) == (ns == 2 || ns == 3 || ns >= 7));
+    CHECK(!allows(&b, "count", "e") && allows_range(&b, "count", "f", NULL));
+    pd_boundaries_free(&b);
 }
 
 TEST(boundaries_that_are_cut_off_or_out_of_order_are_refused)

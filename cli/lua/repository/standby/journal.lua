@@ -111,11 +111,13 @@ end
 ---@param bounds string[]  of home:bounds()
 ---@return table<integer, string[]>  by the index of the bound; 0: before the first
 local function divide(changes, targets, bounds)
-  local starts, indexes, own, groups, names = {}, {}, {}, {}, replica.names()
+  local starts, indexes, own, with_records, groups, names = {}, {}, {}, {}, {}, replica.names()
   for _, ns in ipairs(targets) do
     if not ns.target then room.fail(('there is no place for the namespace "%s"'):format(ns.name)) end
     own[#own + 1] = names[ns.target] and ns or nil
+    with_records[#with_records + 1] = ns.has_records and { id = ns.id } or nil
   end
+  table.sort(with_records, function(a, b) return a.id < b.id end)
   table.sort(own, function(a, b) return a.target < b.target end)
   local at = 0
   for _, ns in ipairs(own) do -- the changes have the ids of the first cluster, and the bounds those of the standby
@@ -131,7 +133,7 @@ local function divide(changes, targets, bounds)
   end
   for start, index in pairs(indexes) do starts[#starts + 1] = not index and start or nil end
   table.sort(starts)
-  for i, text in ipairs(native.group_changes(changes, starts)) do
+  for i, text in ipairs(native.group_changes(changes, starts, with_records)) do
     local index = text ~= '' and indexes[starts[i]]
     if index then
       groups[index] = groups[index] or {}

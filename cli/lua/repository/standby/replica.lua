@@ -9,6 +9,7 @@ local hex = require 'repository.hex'
 local home = require 'repository.standby.home'
 local native = require 'repository.native'
 local progress = require 'repository.progress'
+local records = require 'lib.rules.records'
 local settings = require 'repository.settings'
 
 ---@class repository.Replica
@@ -25,6 +26,7 @@ local HAS_STAMPS = { txn = true, redis = true, eventual = true, assertion = true
 
 ---@class repository.Target: repository.Namespace
 ---@field digits string?
+---@field has_records boolean?  of Idempotency-Keys
 ---@field target integer?  the id of its namespace in the standby; nil: it was not created yet
 
 ---@param token repository.Token
@@ -39,6 +41,7 @@ function replica.new(token, generation, all, is_staged)
   for _, ns in ipairs(self.targets) do
     local id = is_staged and ns.id == replica.DEFAULT_ID and 'staged' or ns.id
     ns.digits, ns.app = hex.encode(native.hash(generation .. ' ' .. id):sub(1, 4)), nil
+    ns.has_records = records.OF_HTTP[ns.name]
     local created = all['created ' .. ns.digits]
     self.settings['created ' .. ns.digits], ns.target = created, created and tonumber(created)
   end
