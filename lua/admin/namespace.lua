@@ -335,6 +335,10 @@ and clients wait. If it is stuck, writes fail until you do what the reason says.
     args = { name }, command = false,
   },
   {
+    name = 'namespace.vacate', args = { name }, command = false, -- a restore calls it until `reason` is gone
+    doc = 'Like namespace.misplaced, but also removes forbidden voters that no store can replace, down to one allowed voter.',
+  },
+  {
     name = 'assertion.reindex', doc = 'Rebuilds the index for one page of assertions.', example = 'assertion.reindex namespace=facts',
     args = {
       { name = 'namespace', type = 'string', default = 'assertions', doc = 'a namespace for assertions' },

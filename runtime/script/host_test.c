@@ -449,7 +449,8 @@ TEST(session_completes)
               "name = |namespaces(|next(|nil|not|");
     a = complete(&f, s, "help 'namespace.");
     CHECK_STR(a.text, "namespace.list|namespace.create|namespace.alter|namespace.drop|"
-                      "namespace.waiting|namespace.admit|namespace.misplaced|namespace.limit|");
+                      "namespace.waiting|namespace.admit|namespace.misplaced|namespace.vacate|"
+                      "namespace.limit|");
     CHECK_EQ(a.start, 6);
     CHECK_STR(complete(&f, s, "no.such.").text, "");
     script_session_close(s);

@@ -66,6 +66,19 @@ standby_site forbidden us
 run 1 in_standby restore "$repo" --follow && errs 'rule eu forbids store 1' && errs --ignore-rules
 run 0 in_standby namespace list -o raw && out=$(cut -f2 <<<"$out") && is default
 
+case_of 'too few allowed stores stop neither a restore nor a standby'
+small=${small/replicas = 1/replicas = 3} standby_site few us eu
+run 0 in_standby restore "$repo"
+run 0 in_standby kv get eu/1 && is "$secret"
+is_only_in_europe
+run 0 in_standby policy rules -o json && says 'only 1 usable'
+small=${small/replicas = 1/replicas = 3} standby_site fewer us eu eu
+start_standby
+until_says 'is loaded' cat "$tmp/standby"
+run 0 "$f" kv put -n orders eu/1 "$secret"
+until_does has_reached "$(now)" -e "$second"
+is_only_in_europe
+
 case_of 'the backup, a new tenant and the journal stay where the rules say'
 standby_site second us eu
 start_standby
@@ -82,7 +95,9 @@ is_only_in_europe
 run 0 test $(($(log_bytes 1) - before)) -lt 600000
 
 case_of 'and so do the copies of a reload'
+kill -STOP "$standby" # or it may read the changes before they are lost
 lose_changes "$f" kv put eu/2 "$secret"
+kill -CONT "$standby"
 until_says 'beside the old data' cat "$tmp/standby"
 until_does has_reached "$(now)" -e "$second"
 is_only_in_europe
@@ -92,6 +107,7 @@ push_rule vault "{ namespace = 'orders', prefix = 'eu/' }" "store.labels.vault =
 run 0 "$f" kv put -n orders eu/5 late
 until_says 'takes no more rows' cat "$tmp/standby"
 run 1 in_standby backup status && says 'rule vault forbids store'
+run 1 in_standby backup status -o json && says 'relax one of them)'
 run 1 in_standby restore "$tmp/lost" --promote --as-is && errs 'rule vault forbids store' && errs --ignore-rules
 run 0 kill -0 "$standby"
 

@@ -8,6 +8,7 @@
 -- that name or text for the same keys.
 --
 -- Only may_hold and may_learn forbid a store here. Too few stores, zones or labels for `voters` or `isolate` leak nothing.
+-- If fewer stores are allowed than a region has voters, it gives up the others. So one allowed store is enough.
 
 local cli = require 'cli'
 local hooks = require 'lib.rules.hooks'
@@ -193,12 +194,13 @@ end
 
 --- Returns the keys for which the rules allow fewer stores than a region has voters. There a forbidden voter is not replaced.
 ---@param saved kv.RuleTable
+---@param below integer  only those with fewer stores than this
 ---@return kv.Bounds
-local function short_keys(saved)
+local function short_keys(saved, below)
   local segments, short = ranges.index(saved.rules), {}
   for i, segment in ipairs(segments) do
     local places = (saved.places or ''):byte(i) or ENOUGH
-    short[#short + 1] = places ~= ENOUGH and { from = segment.from, to = (segments[i + 1] or {}).from } or nil
+    short[#short + 1] = places < below and { from = segment.from, to = (segments[i + 1] or {}).from } or nil
   end
   return ranges.join(short)
 end
@@ -243,6 +245,14 @@ local function find_covered(it, wanted, keys, rows)
   return of_records and 'the stored results of HTTP writes to its keys', of_records
 end
 
+--- Returns false if the PD leader, or the verbs that a policy brings, are too old to remove a forbidden voter without a replacement.
+---@param policy restore.Policy
+---@return boolean
+local function may_vacate(policy)
+  local verbs = revisions.texts(policy --[[@as kv.Revision]])['admin/namespace.lua']
+  return cli.ask 'namespace.waiting' ~= nil and (not verbs or verbs:find('namespace.vacate', 1, true) ~= nil)
+end
+
 --- Returns why rows would reach a forbidden store; nil if none would.
 ---@param wanted restore.Namespace[]
 ---@param own restore.Policy      the cluster runs it now
@@ -253,7 +263,7 @@ function placement.find_leak(wanted, own, future, obeyed)
   local it, origins = capture(wanted), {}
   local actual, problem = tabulate(it, future, own, {})
   if not actual then return ('the placement rules cannot be checked (%s)'):format(problem) end
-  local short = short_keys(actual.saved)
+  local short = short_keys(actual.saved, may_vacate(future) and 1 or ENOUGH)
   for _, store in ipairs(short[1] and actual.saved.stores or {}) do
     local closed, rows = closed_to(actual.saved, store)
     local what, row = find_covered(it, wanted, common(common(closed, short), held_by(actual.regions, store)), rows)
@@ -299,17 +309,20 @@ local function find_pending(ids, ignores_rules)
   for _, id in ipairs(ids) do is_wanted[id], newest = true, math.max(newest, id) end
   local pending = cli.call('policy.pending', { namespace = newest })
   if pending.waits_for then return pending.waits_for, pending.regions end
+  local what, left
   for _, namespace in ipairs(cli.call 'namespace.list') do -- a rule that cannot hold may still have replicas to move
     local misplaced = is_wanted[namespace.id] and cli.ask('namespace.misplaced', { name = namespace.name }) or {}
+    if misplaced.is_stuck and not ignores_rules then misplaced = cli.call('namespace.vacate', { name = namespace.name }) end
     if misplaced.is_stuck and ignores_rules then
       cli.ask('namespace.admit', { name = namespace.name })
     elseif misplaced.is_stuck then
       cli.fail(cli.NO, 'no rows were written, because those of "%s" would reach a forbidden store: %s. Mend that, or give --ignore-rules',
         namespace.name, misplaced.reason)
     elseif misplaced.reason then
-      return ('"%s" to move: %s'):format(namespace.name, misplaced.reason), -namespace.id
+      what, left = what or ('"%s" to move: %s'):format(namespace.name, misplaced.reason), left or -namespace.id
     end
   end
+  if what then return what, left end
   return nil, nil, ignores_rules and pending.warning or nil
 end
 

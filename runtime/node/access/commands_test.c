@@ -87,6 +87,7 @@ static const struct {
     { "namespace.waiting", "aoy" },
     { "namespace.misplaced", "aoy" },
     { "namespace.admit", "a" },
+    { "namespace.vacate", "a" },
     { "namespace.history", "ao" },
     { "assertion.reindex", "ao" },
     { "store.drain", "ao" },

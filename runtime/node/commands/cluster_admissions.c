@@ -15,11 +15,13 @@ static err_t find_namespace(const struct node *n, const struct value *arguments,
                    (int)(name.len < 80 ? name.len : 80), (const char *)name.data);
 }
 
+typedef err_t check_fn(struct pd *pd, uint32_t ns, struct err *e);
+
 /* Adds `reason` and `is_stuck` if a forbidden store has a replica of the namespace. */
-static void describe(struct node *n, uint32_t id, struct value *ret)
+static void describe(struct node *n, uint32_t id, check_fn *check, struct value *ret)
 {
     struct err why = { 0 };
-    err_t rc = pd_admissions_check_replicas(n->pd, id, &why);
+    err_t rc = check(n->pd, id, &why);
     if (rc == ERR_OK)
         return;
     value_set_text(ret, "reason", why.msg);
@@ -39,7 +41,7 @@ static void list_if_waiting(void *user, const struct storage_namespace *ns)
     struct value *row = value_add_map(list->rows);
     value_set_number(row, "id", ns->id);
     value_set_text(row, "name", ns->name);
-    describe(list->node, ns->id, row);
+    describe(list->node, ns->id, pd_admissions_check_replicas, row);
     if (value_get(row, "reason") != NULL)
         return;
     value_set_text(row, "reason",
@@ -55,16 +57,28 @@ NODE_CLUSTER_COMMAND(waiting)
     return ERR_OK;
 }
 
-NODE_CLUSTER_COMMAND(misplaced)
+static err_t describe_named(struct node *n, const struct value *arguments, check_fn *check,
+                            struct value *ret, struct err *e)
 {
     struct storage_namespace ns;
-    (void)durable;
     err_t rc = find_namespace(n, arguments, &ns, e);
     if (rc != ERR_OK)
         return rc;
     value_put_map(ret);
-    describe(n, ns.id, ret);
+    describe(n, ns.id, check, ret);
     return ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(misplaced)
+{
+    (void)durable;
+    return describe_named(n, arguments, pd_admissions_check_replicas, ret, e);
+}
+
+NODE_CLUSTER_COMMAND(vacate)
+{
+    (void)durable;
+    return describe_named(n, arguments, pd_admissions_vacate, ret, e);
 }
 
 NODE_CLUSTER_COMMAND(admit)

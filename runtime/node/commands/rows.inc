@@ -52,6 +52,7 @@ COMMAND("namespace.limit",    ON_PD,            answer,   node_cluster_limit,   
 COMMAND("namespace.waiting",  ON_PD,            answer,   node_cluster_waiting,         INSIGHT,   NEVER,       AGAIN)
 COMMAND("namespace.misplaced", ON_PD,           answer,   node_cluster_misplaced,       INSIGHT,   NEVER,       AGAIN)
 COMMAND("namespace.admit",    ON_PD,            answer,   node_cluster_admit,           ADMIN,     ALWAYS,      AGAIN)
+COMMAND("namespace.vacate",   ON_PD,            answer,   node_cluster_vacate,          ADMIN,     ALWAYS,      AGAIN)
 COMMAND("namespace.history",  ON_LEADER,        start,    node_keys_set_history,        OPERATE,   ALWAYS,      AGAIN)
 COMMAND("namespace.purge",    ON_LEADER,        start,    node_keys_purge,              NODE,      NEVER,       AGAIN)
 COMMAND("namespace.drop",     ON_LEADER,        start,    node_keys_drop,               ADMIN,     ALWAYS,      ONCE)

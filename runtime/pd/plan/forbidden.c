@@ -86,12 +86,13 @@ static struct bytes find_inner_end(const struct pd_region_view *r, const struct 
 }
 
 /* A new namespace does without the voters for which there is no allowed store, if a majority of those that it should
- * have is left. Its writes then have as many copies as they would need anyway. */
+ * have is left. Its writes then have as many copies as they would need anyway. Restored rows have another copy in
+ * their backup, so one voter is enough. */
 static bool may_shrink(const struct pd_rules *t, const struct pd_rule *rule,
-                       const struct pd_region_view *r)
+                       const struct pd_region_view *r, bool is_restored)
 {
     return !r->forced && value_get(rule->fields, "keeps_answers") == NULL &&
-           2 * count_allowed(t, r) > r->replicas;
+           2 * count_allowed(t, r) > (is_restored ? 0 : r->replicas);
 }
 
 /* Adds a proposal about a region, unless it has to wait. `key` is for a split. */
@@ -119,8 +120,9 @@ static err_t check_region(struct pd *pd, const struct pd_rule *rule, const struc
     err_t rc = pd_forbidden_check(t, rule, &r, e);
     struct bytes key = find_inner_end(&r, s);
     bool has_rows = r.measured && r.approx_keys > 0;
-    bool shrinks = rc == ERR_FAILED_PRECONDITION && s->is_new && (key.len > 0 || !has_rows) &&
-                   may_shrink(t, rule, &r);
+    bool shrinks = rc == ERR_FAILED_PRECONDITION &&
+                   (s->is_restored || (s->is_new && (key.len > 0 || !has_rows))) &&
+                   may_shrink(t, rule, &r, s->is_restored);
     /* Other keys keep their voters, even if they have no rows yet. And their rows may take long to move. */
     if (key.len > 0 && (shrinks || (rc == ERR_SERVER_IS_BUSY && has_rows)))
         propose(&r,
@@ -128,15 +130,14 @@ static err_t check_region(struct pd *pd, const struct pd_rule *rule, const struc
                                       .reason = "a new namespace needs a region of its own" },
                 key, s);
     else if (shrinks)
-        propose(
-            &r,
-            (struct pd_proposal){
-                .kind = PD_MOVE,
-                .from_store = find_store(t, rule, &r),
-                .forced = true,
-                .reason =
-                    "a new namespace leaves a forbidden store, although no other one is allowed" },
-            key, s);
+        propose(&r,
+                (struct pd_proposal){
+                    .kind = PD_MOVE,
+                    .from_store = find_store(t, rule, &r),
+                    .forced = true,
+                    .reason =
+                        "a namespace leaves a forbidden store, although no other one is allowed" },
+                key, s);
     if (shrinks)
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "region %llu gives up its replicas on forbidden stores", ID(r.id));

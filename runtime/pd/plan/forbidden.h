@@ -8,9 +8,10 @@ struct pd;
 struct pd_search {
     struct bytes from, to; /* the keys */
     bool is_new;           /* the keys are of a namespace that waits (records/admissions.h) */
-    bool ignores_stuck;    /* replicas that cannot move do not count */
-    struct err worst;      /* of the results, which are as of pd_forbidden_check() */
-    struct pd_proposal *proposals; /* that help a new namespace; at most `max` */
+    bool is_restored;   /* a restore or a standby fills them, and makes do with one allowed store */
+    bool ignores_stuck; /* replicas that cannot move do not count */
+    struct err worst;   /* of the results, which are as of pd_forbidden_check() */
+    struct pd_proposal *proposals; /* that help a new or restored namespace; at most `max` */
     size_t count, max;
 };
 /* Checks all regions and rules of the keys. There must be a table of rules. */

@@ -16,7 +16,8 @@
 
 /* Further namespaces get a short text, so that the row fits into a log entry beside the table of rules. */
 enum { OBSTACLES_MAX = 20 };
-enum { DEFAULT_ID = 1 }; /* of the namespace `default` */
+enum { VACATED_AT_ONCE = 16 }; /* regions */
+enum { DEFAULT_ID = 1 };       /* of the namespace `default` */
 #define SHORT_OBSTACLE "see flotilla namespace waiting"
 
 static struct pd_waiting *find(const struct pd_admissions *all, uint32_t ns)
@@ -93,12 +94,11 @@ static void search_namespace(struct pd *pd, uint32_t ns, struct pd_search *searc
     search_range(pd, ns, /* about */ 0, search);
 }
 
-err_t pd_admissions_check_replicas(struct pd *pd, uint32_t ns, struct err *e)
+static err_t check_replicas(struct pd *pd, uint32_t ns, struct pd_search *search, struct err *e)
 {
-    struct pd_search search = { 0 };
-    const struct err *worst = &search.worst;
+    const struct err *worst = &search->worst;
     if (pd->rules.table != NULL)
-        search_namespace(pd, ns, &search);
+        search_namespace(pd, ns, search);
     else if (awaits_founding_table(pd) && env_now(pd->env) - pd->session_began > PD_DOWN_MS * MS)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "the rules in policy.lua_dir are not in force: %s",
@@ -108,6 +108,26 @@ err_t pd_admissions_check_replicas(struct pd *pd, uint32_t ns, struct err *e)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "%s, and repairs are paused: run flotilla policy resume", worst->msg);
     return worst->code == ERR_OK ? ERR_OK : err_set(e, worst->code, "%s", worst->msg);
+}
+
+err_t pd_admissions_check_replicas(struct pd *pd, uint32_t ns, struct err *e)
+{
+    return check_replicas(pd, ns, &(struct pd_search){ 0 }, e);
+}
+
+err_t pd_admissions_vacate(struct pd *pd, uint32_t ns, struct err *e)
+{
+    struct pd_proposal proposals[VACATED_AT_ONCE];
+    struct pd_search search = { .is_restored = true,
+                                .proposals = proposals,
+                                .max = VACATED_AT_ONCE };
+    err_t rc = check_replicas(pd, ns, &search, e);
+    for (size_t i = 0; i < search.count; i++) {
+        if (rc == ERR_SERVER_IS_BUSY) /* the next call repeats a proposal that is refused */
+            (void)!pd_propose(pd, &proposals[i], "a restore", &(struct err){ 0 });
+        buf_free(&proposals[i].split_key);
+    }
+    return rc;
 }
 
 size_t pd_admissions_proposals(struct pd *pd, struct pd_proposal *ret, size_t max)

@@ -16,7 +16,7 @@ struct pd_archive {
     uint64_t reported_ms;    /* by the wall clock of the PD leader */
     char owner[20];          /* the process that writes the record */
     char repository[256];
-    char problem[256]; /* why it does not advance; "": none is known */
+    char problem[768]; /* why it does not advance; "": none is known */
     char state[2048];  /* for the next owner */
 
     /* The others are zero before cluster version 7. */
