@@ -42,6 +42,7 @@ add_layer(base
     prng.h
     quota.h
     quoted.h
+    quotes.h
     restore_mark.h
     sha256.h
     sign.h

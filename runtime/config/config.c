@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/amount.h"
+#include "base/quotes.h"
 #include "config/labels.h"
 
 #define KIB(n) ((uint64_t)(n) << 10)
@@ -180,6 +181,11 @@ static err_t check_join(const struct config *c, struct err *e)
 static err_t check_labels(const struct config *c, struct err *e)
 {
     struct pd_store store = { 0 };
+    if (quotes_are_typographic(c->cluster.labels) || strpbrk(c->cluster.labels, "\"'") != NULL)
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "cluster.labels is \"%s\": a quote or a no-break space would be part of a label, and rules would not match it: remove it, as in zone=a,host=r7",
+            c->cluster.labels);
     if (config_labels_read(c->cluster.labels, &store))
         return ERR_OK;
     return err_set(

@@ -448,6 +448,8 @@ static const struct {
     { "\nrole = 'gateway'\ndrain_ms = 1\nreturn {}", "n.lua:2: role is set outside of the table" },
     { "return { data_dir = 'a' }, { role = 'gateway' }", "n.lua:1: the file returns several" },
     { "return { cluster = { labels = 'area=eu,area=us' } }", "one value for each name" },
+    { "return { cluster = { labels = 'area=\u201cus\u201d,zone=a' } }", "part of a label" },
+    { "return { cluster = { labels = 'area=\"us\"' } }", "part of a label" },
     { "error('no config today')", "no config today" },
     { "return { data_dir = ('x'):rep(1e9) }", "n.lua" },
 };

@@ -3,6 +3,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "base/quotes.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/nearest.h"
@@ -131,6 +132,11 @@ static err_t apply_change(const struct pd *pd, struct pd_flags *flags, struct by
         rc = check_spelling(f.name, e);
     if (rc != ERR_OK)
         return rc;
+    if (quotes_are_typographic(f.text))
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "%s has a typographic quote or a no-break space, and rules would not match it: remove that",
+            f.name);
     if (strcmp(f.name, "maintenance") == 0)
         return set_maintenance(pd, flags, &f, e);
     if (!is_removal(&f) && strcmp(f.name, "weight") == 0)

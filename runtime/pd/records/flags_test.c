@@ -115,6 +115,7 @@ TEST(pd_flags_refuse_a_change_as_a_whole)
         { "{\"a2345678901234567890123456789012\":1}", "at most 31" },
         { "{\"a\":[]}", "a must be" },
         { "{\"a\":\"\\u001b\"}", "printable" },
+        { "{\"area\":\"\u201cus\u201d\"}", "typographic" },
         { "{}", "names and values" },
     };
     struct fixture *f = running_cluster();
