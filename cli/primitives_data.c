@@ -9,6 +9,7 @@
 #include "assert/assertion_json.h"
 #include "assert/assertion_key.h"
 #include "base/txn_wire.h"
+#include "base/value_json.h"
 #include "base/value_msgpack.h"
 #include "data/expiry.h"
 #include "data/indexed.h"
@@ -111,7 +112,7 @@ PRIMITIVE(pack_json)
     struct err e = { 0 };
     int code = CLI_OK;
     value_put_text(ret, "");
-    if (value_from_json(BYTES(word), &v, &e) != ERR_OK)
+    if (value_json_read_exact(BYTES(word), VALUE_KEYS_MAX, &v, &e) != ERR_OK)
         code = cli_usage(
             r->cli,
             "the argument \"%s\" is not JSON: %s\nwith --json, text needs quotes that the shell keeps: '\"apple\"'",

@@ -55,7 +55,7 @@ add_layer(base
     u64.h
     units.h amount.h
     utf8.h
-    value.h value_msgpack.h
+    value.h value_json.h value_msgpack.h
   SOURCES
     arena.c
     base64.c

@@ -1,12 +1,13 @@
 /* JSON for value trees (RFC 8259). The parser is written by hand, so that it can check the limits of value.h while it
  * reads: nothing is allocated for input beyond a limit. */
-#include "base/value.h"
+#include "base/value_json.h"
 
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/base64.h"
+#include "base/decimal.h"
 #include "base/units.h"
 #include "base/utf8.h"
 
@@ -179,6 +180,7 @@ struct reader {
     const uint8_t *begin, *at, *end;
     size_t items;    /* values that were read so far */
     size_t keys_max; /* of one object */
+    bool is_exact;   /* as in value_json_read_exact() */
     struct err *e;
 };
 
@@ -349,6 +351,11 @@ static err_t take_number(struct reader *r, struct value *ret)
         value_put_u64(ret, u);
         return ERR_OK;
     }
+    if (whole && r->is_exact && !decimal_parse(bytes_from(text, len), &(int64_t){ 0 }))
+        return err_set(
+            r->e, ERR_INVALID_ARGUMENT,
+            "JSON, byte %zu: an integer beyond 64 bits would be rounded: pass it as a string",
+            (size_t)(from - r->begin));
     double x = strtod(text, NULL);
     if (!isfinite(x))
         return syntax_error(r, "a number beyond the range of a double");
@@ -449,17 +456,14 @@ static err_t take_value(struct reader *r, struct value *ret, int depth)
     return ERR_OK;
 }
 
-err_t value_from_json(struct bytes text, struct value **ret, struct err *e)
-{
-    return value_from_json_limited(text, VALUE_KEYS_MAX, ret, e);
-}
-
-err_t value_from_json_limited(struct bytes text, size_t keys_max, struct value **ret, struct err *e)
+static err_t parse(struct bytes text, size_t keys_max, bool is_exact, struct value **ret,
+                   struct err *e)
 {
     struct reader r = { .begin = text.data,
                         .at = text.data,
                         .end = text.data + text.len,
                         .keys_max = keys_max,
+                        .is_exact = is_exact,
                         .e = e };
     if (text.len > VALUE_TEXT_MAX)
         return too_large(&r, "bytes of text", VALUE_TEXT_MAX);
@@ -473,4 +477,19 @@ err_t value_from_json_limited(struct bytes text, size_t keys_max, struct value *
     else
         value_free(v);
     return rc;
+}
+
+err_t value_from_json(struct bytes text, struct value **ret, struct err *e)
+{
+    return value_from_json_limited(text, VALUE_KEYS_MAX, ret, e);
+}
+
+err_t value_from_json_limited(struct bytes text, size_t keys_max, struct value **ret, struct err *e)
+{
+    return parse(text, keys_max, /* is_exact */ false, ret, e);
+}
+
+err_t value_json_read_exact(struct bytes text, size_t keys_max, struct value **ret, struct err *e)
+{
+    return parse(text, keys_max, /* is_exact */ true, ret, e);
 }

@@ -45,6 +45,9 @@ run 2 call "reserve('apple')"
 run 2 call --json echo apple
 errs 'needs quotes'
 run 2 call --json echo -- -9007199254740993
+run 2 call --json echo '{"id": 100000000000000000001}' && errs 'pass it as a string'
+run 2 call --json echo -- -9223372036854775809 && errs 'pass it as a string'
+run 0 call --json echo 1e20 '"100000000000000000001"'
 run 0 call --json echo '[1, null, 18446744073709551615]' '{"a": -0.5}' -o json
 out=${out//[$' \n']/}
 is '[1,null,"18446744073709551615"]{"a":-0.5}'
@@ -115,6 +118,8 @@ errs 'only Redis commands write'
 run 1 "$f" kv get -n jobs k
 run 3 "$f" call -n jobs .redis
 errs 'only nodes call'
+run 0 curl -sS --max-time 90 "http://$address/v1/call/echo?namespace=shop" --json '[18446744073709551616]'
+says 'pass it as a string'
 run 0 curl -sS --max-time 90 "http://$address/v1/call/.redis?namespace=jobs" --json '[]'
 says 'only nodes call'
 run 1 "$f" console --eval "use('jobs'):call '.redis'"

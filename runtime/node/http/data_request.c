@@ -12,6 +12,7 @@
 #include "base/txn_wire.h"
 #include "base/units.h"
 #include "base/utf8.h"
+#include "base/value_json.h"
 #include "base/value_msgpack.h"
 #include "decode/message.h"
 #include "proto/txnpb.h"
@@ -565,7 +566,7 @@ static void make_call(struct http_data *d, const struct fields *f, struct bytes 
     d->wait_ms = read_wait(f, 0);
     d->method = NET_CALL;
     if (f->e->code == ERR_OK && body.len > 0 &&
-        value_from_json_limited(body, CALL_KEYS_MAX, &json, f->e) == ERR_OK) {
+        value_json_read_exact(body, CALL_KEYS_MAX, &json, f->e) == ERR_OK) {
         if (json->kind == VALUE_NIL) /* Go encodes an empty slice that way */
             value_put_list(json);
         if (json->kind != VALUE_LIST)

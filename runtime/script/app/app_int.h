@@ -122,6 +122,8 @@ void script_app_check_refusal(lua_State *L, int first);
 void script_app_note_rounding(lua_State *L, int index); /* as script_state.spell */
 void script_app_refuse_rounded(lua_State *L, struct script_app *app, struct bytes key,
                                struct bytes value);
+/* Returns true if this run must fail rather than round a whole number that it reads from a text. */
+bool script_app_refuses_rounding(const struct script_app *app);
 /* Ends the call if a write has a number that this run has rounded. */
 static inline void script_app_check_digits(lua_State *L, struct script_app *app, struct bytes key,
                                            struct bytes value)

@@ -432,6 +432,9 @@ TEST(json_keeps_what_it_reads)
        "    '\"\\255\"', '1\\0', 'nul', '1e999', ('['):rep(99) } do\n"
        "  assert(not pcall(json.decode, bad), bad) end");
     fails(&f, "json.decode('[1 2]')", "p.lua:2: json.decode, byte 4: expected a comma");
+    fails(&f, "json.decode('[100000000000000000001]')", "byte 2: an integer beyond 64 bits");
+    fails(&f, "json.decode('-9223372036854775809')", "beyond 64 bits");
+    ok(&f, "assert(json.decode('1e20') == 1e20 and json.decode(json.encode(2^64)) == 2^64)");
     fails(&f, "json.encode('\\255')", "not UTF-8");
     fails(&f, "json.encode(1/0)", "infinity");
     finish(&f);

@@ -163,10 +163,8 @@ static int l_tonumber(lua_State *L)
         return 1;
     }
     app->tonumber(L);
-    if (type == LUA_TSTRING && !app->run.is_trusted && app->run.call != NULL &&
-        fabs(lua_tonumber(L, -1)) >= (double)SCRIPT_U64_EXACT &&
-        app->settings[SCRIPT_APP_EXACT_NUMBERS] != SCRIPT_APP_OFF &&
-        (app->is_strict || !app->run.call->is_read_only) &&
+    if (type == LUA_TSTRING && fabs(lua_tonumber(L, -1)) >= (double)SCRIPT_U64_EXACT &&
+        script_app_refuses_rounding(app) &&
         is_rounded(lua_tostring(L, 1), base != 0 ? base : 10, lua_tonumber(L, -1)))
         script_app_raise(L,
                          "tonumber would round a whole number beyond 2^53, so two ids can become "

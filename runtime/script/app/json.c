@@ -110,6 +110,11 @@ static void decode_token(lua_State *L, struct reader *r, size_t len)
         script_app_push_bytes(L, buf_bytes(&s->value->bytes));
     else if (s->value->kind == VALUE_U64)
         script_integer_push(L, s->value->u64);
+    else if (fabs(s->value->number) >= 0x1p63 && strspn(r->at, "-0123456789") == len &&
+             script_app_refuses_rounding(script_app_of(L)))
+        refuse(
+            L, r,
+            "an integer beyond 64 bits would be rounded: write it as a string, or set exact_numbers = false in " SCRIPT_APP_SETTINGS);
     else
         lua_pushnumber(L, s->value->number);
     r->at += len;

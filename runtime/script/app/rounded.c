@@ -68,6 +68,13 @@ static bool has_noted_text(lua_State *L, const struct map *texts, struct bytes i
     return false;
 }
 
+bool script_app_refuses_rounding(const struct script_app *app)
+{
+    return !app->run.is_trusted && app->run.call != NULL &&
+           app->settings[SCRIPT_APP_EXACT_NUMBERS] != SCRIPT_APP_OFF &&
+           (app->is_strict || !app->run.call->is_read_only);
+}
+
 void script_app_refuse_rounded(lua_State *L, struct script_app *app, struct bytes key,
                                struct bytes value)
 {
