@@ -46,6 +46,7 @@ local STRICT = { leaders = true, movement = true, regions = true, traffic = true
 ---@field found table<string, string>  guard -> the first harm of this policy that has lasted
 ---@field advice? table<string, string>  guard -> how to declare that harm as intended
 ---@field unmet? table<string, number>  guard -> since when it returns an unmet goal. That outlasts a policy
+---@field newest_namespace? integer  the greatest id at the last run
 ---@field settings? kv.Settings  of this policy; nil: the same as those of `before`
 ---@field earlier? kv.EarlierHarm
 ---@field trial? kv.GuardTrial
@@ -289,7 +290,13 @@ return function(view, question, digest, paths, protect, isolate, checksums)
     observation = { question = question, checksums = checksums or {}, named = {} } }
   for _, file in ipairs(run.guards) do run.observation.named[file.scope or 'cluster'] = true end
   if memory and memory.trial and question.passed_ms == 0 then memory.trial.handovers = (memory.trial.handovers or 0) + 1 end
-  if not memory or memory.policy ~= policy then memory, question.passed_ms = begin(question, policy, now, is_informed), 0 end
+  if not memory or memory.policy ~= policy then
+    local newest = memory and memory.newest_namespace -- `before` is taken after the change, and may see later ones
+    memory, question.passed_ms = begin(question, policy, now, is_informed), 0
+    memory.before.newest_namespace = not memory.trial and newest or nil
+  end
+  memory.newest_namespace = 0
+  for _, namespace in pairs(view.namespaces or {}) do memory.newest_namespace = math.max(memory.newest_namespace, namespace.id) end
   if is_informed then
     if memory.is_early then complete_before(memory, now) end
     forget_old(memory, now)

@@ -69,6 +69,7 @@ function modules(folder) end
 --- those that guards name, and zones only for the latter and the cluster.
 ---@field scopes? table<string, kv.ScopeFacts>
 ---@field places? kv.Place[] only in `before`, for lib/guards/effects.lua
+---@field newest_namespace? integer only in `before`: the greatest id that the guards saw under the old policy; nil in a trial
 ---@field settings kv.Settings only in `before`: of the policy of the baseline
 
 ---@class kv.FactsNow: kv.Facts

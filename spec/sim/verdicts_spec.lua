@@ -255,3 +255,15 @@ describe('a guard with a scope', function()
     refused(rule "intended = 'leader'", 'there is no guard "leader": did you mean "leaders"')
   end)
 end)
+
+it('a namespace that is newer than its rule has lost no redundancy', function()
+  c = sim.cluster {}
+  load { zone = 'a' }
+  c:run(400)
+  local text = rule('voters = 1', "{ namespace = 'us-*' }")['rules/r.lua']
+  c:admin('policy.push', { files = { { name = 'rules/r.lua', text = text } }, params = {} })
+  c:namespace 'us-a'
+  c:run(200)
+  assert.equal(1, #c:regions(nil, 'us-a')[1].peers)
+  assert.equal('', alerts())
+end)

@@ -284,7 +284,9 @@ end
 ---@param sample kv.Sample
 ---@return kv.Weakened?
 function comparison:weakened(sample)
-  local old = not sample.is_moving and self:old_place(sample)
+  local newest = self.before.newest_namespace
+  local is_new = newest and sample.from >= scopes.encode(newest + 1) -- it has had no replicas to lose
+  local old = not sample.is_moving and not is_new and self:old_place(sample)
   if not old then return nil end
   local was_zones, has_survived = self:spread(old, 'zone')
   local zones, survives = self:spread(sample, 'zone')
