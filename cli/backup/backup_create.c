@@ -616,7 +616,7 @@ static void attempt(struct backup *b)
         b->code = cli_error(b->cli, &error);
         return;
     }
-    wait_for_answers(b);
+    backup_fetch_wait_for_begin(b->cli, b->interrupted);
     if (b->begun == NULL || b->code != CLI_OK)
         return;
     warn_about_missing_writes(b);

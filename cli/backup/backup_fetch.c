@@ -9,6 +9,7 @@
 #include "base/mode.h"
 #include "base/must.h"
 #include "base/restore_mark.h"
+#include "cli.h"
 #include "client/call.h"
 #include "decode/message.h"
 #include "net/method.h"
@@ -20,6 +21,7 @@ enum {
     ROWS_BYTES = 240 << 10, /* with the row that exceeds it, mostly just below a size of malloc() */
     READ_MS = 20000,        /* time limit of a request */
     KEEP_ALIVE_MS = 30000,
+    NOTICE_MS = 5000, /* after so long the command says what BackupBegin waits for */
 };
 
 struct region {
@@ -44,6 +46,20 @@ struct backup_fetch {
     size_t current, count;
     struct region regions[];
 };
+
+void backup_fetch_wait_for_begin(struct cli *cli, const volatile sig_atomic_t *interrupted)
+{
+    uint64_t notice_at = progress_now() + NOTICE_MS;
+    while (flotilla_pending(cli->db) > 0 && !*interrupted) {
+        if (progress_now() >= notice_at) {
+            cli_fail(
+                cli, /* warning only */ 0,
+                "the backup waits until every region has a leader that answers: see flotilla region check");
+            notice_at = UINT64_MAX;
+        }
+        flotilla_wait(cli->db, 100);
+    }
+}
 
 struct backup_fetch *backup_fetch_new(struct flotilla *db, const PbBackupBeginResponse *begun)
 {

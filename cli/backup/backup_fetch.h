@@ -4,6 +4,8 @@
  *   regions, sorted by a key of each:   returned | current | read ahead, into limited memory | not begun */
 #pragma once
 
+#include <signal.h>
+
 #include "base/err.h"
 #include "base/list.h"
 #include "flotilla/client.h"
@@ -35,3 +37,7 @@ struct backup_confirmed {
 struct backup_confirmed backup_fetch_confirmed(const struct backup_fetch *f);
 /* Returns true if a restore has locked a namespace (base/restore_mark.h), which so has only a part of its rows. */
 bool backup_fetch_is_half_restored(const struct backup_fetch *f);
+
+struct cli;
+/* Waits for the response to BackupBegin, and says why if that takes long: the node keeps trying for a minute. */
+void backup_fetch_wait_for_begin(struct cli *cli, const volatile sig_atomic_t *interrupted);
