@@ -7,6 +7,7 @@
 -- Passes obey the hard rules that are in force, which are the same on every node, and the soft rules of this node.
 local caps = require 'lib.rules.caps'
 local counts = require 'lib.rules.counts'
+local dropped = require 'lib.rules.dropped'
 local files = require 'lib.rules.files'
 local hard = require 'lib.rules.hard'
 local hooks = require 'lib.rules.hooks'
@@ -26,6 +27,7 @@ local unmet = require 'lib.rules.unmet'
 local rules = { version = 6 } -- as in lib/rules/hard.lua
 
 local MERGED_KEYS = 0.25 -- of `max_keys`, which a merged region may have
+local HOUR_MS = 3600 * 1000
 
 local checked = {} ---@type kv.CheckedRule[]
 local to_replace ---@type kv.U64?  the digest of the table that the last plan tried to replace
@@ -114,11 +116,15 @@ local function own_table(view, digest, earlier)
   local input = table.concat(parts, ' ')
   hooks.begin(view.now, input)
   local kept = cached('labels', input .. tostring(earlier and view.rules_id), function() return labels.keep(checked, stores, earlier) end)
-  return cached('table', input .. kept.input .. hooks.other_inputs(view), function()
+  local left = cached('dropped', ('%s %s %d'):format(parts[2], tostring(view.rules_id), math.floor(view.now / HOUR_MS)), function()
+    local in_force = read_hard(view)
+    return dropped.find(in_force and in_force.saved, namespaces, view.now)
+  end)
+  return cached('table', input .. kept.input .. left.input .. hooks.other_inputs(view), function()
     local shown = {}
     for i, store in ipairs(stores) do shown[i], store.shown.labels = store.shown, kept.labels[i] end
     return hooks.make_table(view, digest, function()
-      local saved = mistakes.find(shown, function() return hard.tabulate(checked, digest, stores, namespaces) end)
+      local saved = mistakes.find(shown, function() return hard.tabulate(checked, digest, stores, namespaces, left) end)
       saved.labels, saved.relabelled = kept.are_read and kept.labels or nil, kept.why
       return saved
     end)

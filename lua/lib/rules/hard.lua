@@ -71,6 +71,7 @@ local PEERS_MAX = 9
 ---@field patterns? string[]  a new namespace that fits one may be in a rule that forbids stores, so it waits for the next table
 ---@field followers? integer[]  the ids of the namespaces whose keys are placed like other keys (lib/rules/records.lua)
 ---@field unfollowed? integer[]  of records.unfollowed()
+---@field dropped? table<string, number>  `ends` of kv.DroppedRecords
 ---@field version? integer  of the cluster, if it needs more than 3
 ---@field max_down_ms? integer  the greatest of the rules: for so long the PD leader saves a store's silence for the next one
 ---@field machines? integer[]  if stores share machines: for each store the first column of its machine
@@ -523,11 +524,13 @@ end
 ---@param digest kv.U64
 ---@param stores kv.TableStore[]  by ascending id
 ---@param namespaces table<string, kv.Namespace>
+---@param dropped? kv.DroppedRecords
 ---@return kv.RuleTable
-function hard.tabulate(rules, digest, stores, namespaces)
+function hard.tabulate(rules, digest, stores, namespaces, dropped)
   local saved = { digest = digest, stores = {}, values = {}, rules = {}, namespaces = 0, followers = records.homes(namespaces) }
   local checked, problems, ranges_of, reserving, usable = {}, 0, members.resolver(namespaces), {}, {}
-  local rows, with_copies = rule_rows.new(checked, records.adder(rules, namespaces)), copies.resolver(namespaces)
+  local rows = rule_rows.new(checked, records.adder(rules, namespaces), dropped and dropped.bounds)
+  local with_copies = copies.resolver(namespaces)
   local function report(row, field, why)
     if row.problem then return end
     local rule = checked[row]
@@ -566,7 +569,7 @@ function hard.tabulate(rules, digest, stores, namespaces)
     read_labels(rule, stores)
   end
   saved.patterns, saved.unfollowed = patterns_of(saved.rules), records.unfollowed(saved.rules, namespaces)
-  saved.usable = saved.version and table.concat(usable)
+  saved.usable, saved.dropped = saved.version and table.concat(usable), dropped and dropped.ends
   local function check(segment, replicas, note) check_segment(saved, segment, stores, replicas, note) end
   local segments = rows:set_failing_apart(saved, check)
   exclusive.find_rivals(reserving, stores, checked, report)

@@ -17,6 +17,7 @@ local soft = require 'lib.rules.soft'
 ---@class kv.Rows those of one table
 ---@field checked table<kv.TableRule, kv.CheckedRule>
 ---@field add_records fun(range: kv.Range, scope: kv.Scope): kv.Range
+---@field dropped table<string, kv.Bounds>  the records of dropped namespaces, by the name of their rule
 ---@field ranges table<kv.TableRule, kv.FamilyRange>
 ---@field failing table<kv.TableRule, string>  the names of the members for which a row cannot hold
 local rows = {}
@@ -24,9 +25,19 @@ rows.__index = rows
 
 ---@param checked table<kv.TableRule, kv.CheckedRule>  gets the rule of each new row
 ---@param add_records fun(range: kv.Range, scope: kv.Scope): kv.Range
+---@param dropped? table<string, kv.Bounds>
 ---@return kv.Rows
-function rows.new(checked, add_records)
-  return setmetatable({ checked = checked, add_records = add_records, ranges = {}, failing = {} }, rows)
+function rows.new(checked, add_records, dropped)
+  return setmetatable({ checked = checked, add_records = add_records, dropped = dropped or {}, ranges = {}, failing = {} }, rows)
+end
+
+--- Gives a row these keys, and the records that its rule keeps for dropped namespaces.
+---@param row kv.TableRule
+---@param keys kv.GappedRange
+function rows:set_keys(row, keys)
+  local dropped = row.voter and row.learner and self.dropped[row.name]
+  if dropped then keys = ranges.of_bounds(ranges.join { keys, ranges.of_bounds(dropped) }) end
+  row.from, row.to, row.gaps = keys.from, keys.to, keys.gaps
 end
 
 --- Returns a row with the answers of another one, for this range.
@@ -35,9 +46,9 @@ end
 ---@return kv.TableRule
 function rows:copy(like, range)
   local rule, row = self.checked[like], {}
-  local keys = self.add_records(range, rule.scope)
   for name, value in pairs(like) do row[name] = value end
-  row.from, row.to, row.gaps, row.members = keys.from, keys.to, keys.gaps, range.members and #range.members
+  self:set_keys(row, self.add_records(range, rule.scope))
+  row.members = range.members and #range.members
   row.divides = rule.given.split_key and (range.members ~= nil or soft.has_plain_buckets(range.namespace)) or nil
   self.checked[row], self.ranges[row] = rule, range
   return row
@@ -53,6 +64,7 @@ function rows:of_rule(rule, answers, covered, is_lacking)
   local own, has_members = {}, rule.scope.family and rule.scope.family.has_members
   self.checked[answers] = rule
   for i, range in ipairs(covered) do own[i] = self:copy(answers, range) end
+  if not own[1] then self:set_keys(answers, {}) end
   if not own[1] or has_members and is_lacking then own[#own + 1] = answers end
   answers.members = has_members and not is_lacking and 0 or nil
   return own
