@@ -159,6 +159,10 @@ it('an alert lasts as long as its harm, which fails no later trial', function()
   push(ON_2)
   wait_for(alerts, 'Guard leaders finds harm', 90)
   set(0.3)
+  if c:regions()[1].leader == 2 then -- a restart of that store would end the harm
+    c:admin('region.transfer_leader', { id = 1, store = 1 })
+    c:run(3)
+  end
   restart_pd_leader()
   set(0.4, 60000)
   wait_for(trial_status, '^passed', 150)
