@@ -51,7 +51,7 @@ add_fuzz(records MUTANTS 2000 USES txn script LINKS PkgConfig::luajit INCLUDES $
 embed_files(fuzz_records records_file ${CMAKE_CURRENT_SOURCE_DIR} records.lua)
 add_fuzz(codecs MUTANTS 10000 USES txn script)
 add_fuzz(backup MUTANTS 20000 USES backup LINKS PkgConfig::libzstd)
-add_fuzz(http_data MUTANTS 10000 USES net node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node)
+add_fuzz(http_data MUTANTS 10000 USES net pd node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node)
 add_fuzz(resp MUTANTS 50000 USES node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node)
 add_fuzz(redis_reply MUTANTS 1500 USES txn script)
 embed_files(fuzz_redis_reply redis_client_file ${CMAKE_SOURCE_DIR}/cli/lua redis_client.lua)
