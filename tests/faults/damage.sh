@@ -127,7 +127,7 @@ run 3 "$f" backup create "$tmp/incomplete"
 case_of 'the lost keys come back from a backup, as the manual says'
 node_stop
 node_start --accept-loss || die 'the node did not start with --accept-loss'
-until_does "$f" kv get -n orders k00980
+until_errs 'no key' "$f" kv get -n orders k01000 # the loss is accepted
 run 0 "$f" kv cas counter --expect 0 x -o json # no version that a lost key may have had is handed out again
 run 0 test "$(grep -oP '"version": *\K\d+' <<<"$out")" -gt $((10 ** 15))
 until_does "$f" restore "$tmp/backup" --namespace orders --as saved
