@@ -46,6 +46,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     value_put_map(file);
     value_set_text(file, "name", "procedures/check.lua");
     value_set_text(file, "text", (const char *)source.data);
+    file = value_add_map(list); /* tonumber() rounds, as it does in the command line */
+    value_set_text(file, "name", "app.settings.lua");
+    value_set_text(file, "text", "return { exact_numbers = false }");
     FUZZ_CHECK(script_app_files_new(list, &files, NULL) == ERR_OK);
     FUZZ_CHECK(script_app_open(files, &limits, &app, NULL) == ERR_OK);
 
