@@ -128,7 +128,8 @@ echo 'return function() end' >"$tmp/shop/procedures/nothing.lua"
 until_does "$f" app push "$tmp/shop" -n shop
 run 0 "$f" call -n shop nothing
 run 0 "$f" admin backup.record_changes time_ms=1 id=ab repository=somewhere # a repository has metrics of its own
-all_metrics() { for i in 1 2 3; do http $i /metrics; done | tee "$tmp/metrics" | grep '^flotilla_procedure_calls'; }
+all_metrics() { for i in 1 2 3; do http $i /metrics; done | tee "$tmp/metrics" | grep -E '^flotilla_(procedure_calls|pd_repository_gap)'; }
+until_says flotilla_pd_repository_gap all_metrics
 until_says '{namespace="shop",procedure="nothing",code="OK"} 1' all_metrics
 run 0 "$f" backup retire somewhere
 run 0 "$f" namespace drop shop --yes
