@@ -47,7 +47,8 @@ amend() {
 # unpack RELEASE own|today: sets `dir` to a copy of the release, with its own scripts and clients or with today's.
 unpack() {
     # verbs_spec.lua compares the scripts with the node's table of requests.
-    local product=(lua client/{include,lua,python/flotilla} pyproject.toml cli/flotilla.bash runtime/node/commands/rows.inc)
+    local product=(lua client/{include,lua,python/flotilla} pyproject.toml runtime/node/commands/rows.inc)
+    product+=(cli/flotilla.bash cli/lua/latencies.lua) # the latter uses modules of lua/ that no policy may rely on
     dir=$tmp/$1-$2
     [ ! -d "$dir" ] || return 0
     mkdir "$dir"
