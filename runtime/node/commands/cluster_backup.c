@@ -65,7 +65,7 @@ static void list_placing_rules(const struct pd_rules *table, struct value *list)
 {
     for (size_t i = 0; table != NULL && i < table->count; i++) {
         const struct pd_rule *rule = &table->items[i];
-        if (rule->answers[PD_AS_VOTER].len > 0 && rule->answers[PD_AS_LEARNER].len > 0)
+        if (pd_rule_places_rows(rule))
             value_put_bytes(value_add(list), value_get_bytes(rule->fields, "name", BYTES("")));
     }
 }
