@@ -48,7 +48,7 @@ amend() {
 unpack() {
     # verbs_spec.lua compares the scripts with the node's table of requests.
     local product=(lua client/{include,lua,python/flotilla} pyproject.toml runtime/node/commands/rows.inc)
-    product+=(cli/flotilla.bash cli/lua/latencies.lua) # the latter uses modules of lua/ that no policy may rely on
+    product+=(cli/flotilla.bash cli/lua/latencies.lua) # latencies.lua must match today's lua/lib/rules
     dir=$tmp/$1-$2
     [ ! -d "$dir" ] || return 0
     mkdir "$dir"

@@ -9,8 +9,8 @@
  *   election timeout, or has restarted          regions that it led wake up and elect another leader
  *   a store has restarted, or was lost and      leaders wake up, and find out what its replicas lack
  *   is back
- *   a replica got no message for an hour, or
- *   for a minute, and a connection has broken   it wakes up, and checks whether it is still a member (receive.c)
+ *   a replica got no message for an hour        it wakes up, and checks whether it is still a member (receive.c).
+ *                                               After a broken connection to its leader, a minute is enough
  *
  * So the traffic of an idle cluster grows with its stores, not with its regions. */
 #include "region_int.h"

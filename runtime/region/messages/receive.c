@@ -28,7 +28,7 @@ enum {
     CHECKED_PER_CALL = 16,
     /* A learner hibernates for `asleep_ticks` divided by this number. Learners are few, and most are removed soon. */
     LEARNER_WAKES_SOONER = 12,
-    /* The same for a replica whose connection to the leader has broken, so that messages may be lost. */
+    /* The divisor for a replica whose connection to the leader has broken, and so may have lost its removal. */
     CUT_OFF_WAKES_SOONER = 60,
 };
 
