@@ -21,6 +21,7 @@ func (cfg *Config) loadTLS() (*tls.Config, error) {
 	if cfg.TLS != nil {
 		secure = cfg.TLS.Clone()
 	}
+	var signers []*x509.Certificate // who may have signed a revocation list, beside a node's authorities
 	if cfg.CAFile != "" {
 		text, err := os.ReadFile(cfg.CAFile)
 		if err != nil {
@@ -28,6 +29,9 @@ func (cfg *Config) loadTLS() (*tls.Config, error) {
 		}
 		if secure.RootCAs = x509.NewCertPool(); !secure.RootCAs.AppendCertsFromPEM(text) {
 			return nil, fmt.Errorf("the CAFile %q has no PEM certificate", cfg.CAFile)
+		}
+		for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+			signers = appendCertificates(signers, block.Bytes)
 		}
 	}
 	if secure.RootCAs == nil { // with the system's authorities, any web server would pass as a node
@@ -39,6 +43,7 @@ func (cfg *Config) loadTLS() (*tls.Config, error) {
 			return nil, fmt.Errorf("could not load the CertFile %q with the KeyFile %q: %w", cfg.CertFile, cfg.KeyFile, err)
 		}
 		secure.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+		signers = appendCertificates(signers, pair.Certificate...)
 	}
 	revoked, err := readRevocationLists(cfg.CRLFile)
 	if err != nil {
@@ -49,7 +54,7 @@ func (cfg *Config) loadTLS() (*tls.Config, error) {
 	secure.MinVersion, secure.InsecureSkipVerify = tls.VersionTLS13, true
 	next := secure.VerifyConnection
 	secure.VerifyConnection = func(state tls.ConnectionState) error {
-		if err := verifyNode(state.PeerCertificates, secure.RootCAs, revoked, cfg.NodeNames); err != nil {
+		if err := verifyNode(state.PeerCertificates, secure.RootCAs, revoked, signers, cfg.NodeNames); err != nil {
 			return errorf(ErrPermissionDenied, "the server's certificate is not accepted: %v", err)
 		} else if next != nil {
 			return next(state)
@@ -57,6 +62,26 @@ func (cfg *Config) loadTLS() (*tls.Config, error) {
 		return nil
 	}
 	return secure, nil
+}
+
+// appendCertificates parses certificates, and skips what is none, as a CertPool does.
+func appendCertificates(certs []*x509.Certificate, ders ...[]byte) []*x509.Certificate {
+	for _, der := range ders {
+		if cert, err := x509.ParseCertificate(der); err == nil {
+			certs = append(certs, cert)
+		}
+	}
+	return certs
+}
+
+func hasSigner(list *x509.RevocationList, certs []*x509.Certificate) bool {
+	for _, cert := range certs {
+		if bytes.Equal(list.RawIssuer, cert.RawSubject) &&
+			cert.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil {
+			return true
+		}
+	}
+	return false
 }
 
 func readRevocationLists(path string) (lists []*x509.RevocationList, err error) {
@@ -72,6 +97,11 @@ func readRevocationLists(path string) (lists []*x509.RevocationList, err error) 
 		if err != nil {
 			return nil, err
 		}
+		for _, extension := range list.Extensions {
+			if extension.Id.String() == "2.5.29.27" { // Delta CRL Indicator, RFC 5280
+				return nil, errors.New("it has only the changes of a revocation list (delta CRL): use the whole one")
+			}
+		}
 		lists = append(lists, list)
 	}
 	if lists == nil {
@@ -84,7 +114,8 @@ func readRevocationLists(path string) (lists []*x509.RevocationList, err error) 
 }
 
 // verifyNode checks that the certificates which a server has sent are those of a node of the cluster.
-func verifyNode(sent []*x509.Certificate, roots *x509.CertPool, revoked []*x509.RevocationList, names []string) error {
+func verifyNode(sent []*x509.Certificate, roots *x509.CertPool, revoked []*x509.RevocationList,
+	signers []*x509.Certificate, names []string) error {
 	leaf, intermediates := sent[0], x509.NewCertPool()
 	for _, cert := range sent[1:] {
 		intermediates.AddCert(cert)
@@ -100,6 +131,11 @@ func verifyNode(sent []*x509.Certificate, roots *x509.CertPool, revoked []*x509.
 	}
 	if !isServer {
 		return errors.New("it lacks the extended key usage serverAuth, so it is not a node's")
+	}
+	for _, list := range revoked {
+		if !hasSigner(list, chains[0]) && !hasSigner(list, signers) {
+			return errors.New("the CRLFile has a revocation list that the cluster's authority has not signed")
+		}
 	}
 	for _, cert := range chains[0] {
 		for _, list := range revoked {

@@ -46,13 +46,21 @@ func TestVerifyNode(t *testing.T) {
 	must(t, err)
 
 	verify := func(cert *x509.Certificate) error {
-		return verifyNode([]*x509.Certificate{cert}, roots, revoked, []string{"gate.1", " db*"})
+		return verifyNode([]*x509.Certificate{cert}, roots, revoked, nil, []string{"gate.1", " db*"})
 	}
 	must(t, verify(issue("db1", ca, x509.ExtKeyUsageServerAuth)))
-	fails(t, verifyNode([]*x509.Certificate{stolen}, roots, nil, nil), "set NodeNames")
+	fails(t, verifyNode([]*x509.Certificate{stolen}, roots, nil, nil, nil), "set NodeNames")
 	fails(t, verify(stolen), "revoked")
 	fails(t, verify(issue("db3", ca)), "serverAuth")
 	fails(t, verify(issue("gatex1", ca, x509.ExtKeyUsageServerAuth)), "NodeNames")
 	fails(t, verify(issue("my-db1", ca, x509.ExtKeyUsageServerAuth)), "NodeNames")
 	fails(t, verify(issue("db1", issue("other", nil), x509.ExtKeyUsageServerAuth)), "unknown authority")
+
+	other := issue("other", nil)
+	node, otherRoots := []*x509.Certificate{issue("db1", other, x509.ExtKeyUsageServerAuth)}, x509.NewCertPool()
+	otherRoots.AddCert(other)
+	fails(t, verifyNode(node, otherRoots, revoked, nil, []string{"db1"}), "has not signed")
+	must(t, verifyNode(node, otherRoots, revoked, []*x509.Certificate{ca}, []string{"db1"}))
+	revoked[0].Signature[0] ^= 1
+	fails(t, verify(issue("db1", ca, x509.ExtKeyUsageServerAuth)), "has not signed")
 }
