@@ -154,6 +154,8 @@ describe('an app without a value for exact_numbers', function()
     "tx:schedule('k', 1, 'p', 'a' .. x)", "tx:cancel('a' .. x)", "tx:touch('a' .. x, 5)", "tx:expire('a' .. x)",
     "tx:put('at/' .. 1767225600.123456, '')", "tx:put('at/' .. 1767225600.00002, '')", "tx:put('k', '1.5 12' .. 1767225600.123456 .. 's')",
     "tx:put('k', tostring(2 / 3))", "tx:put('k', tostring(1e-7 / 3))",
+    "tx:add(('a/' .. x):upper(), 1)", "tx:put((('a/' .. x):gsub('%W', '_')), '')", "tx:put(('a/' .. x):sub(1, 16), '')",
+    "tx:put(string.reverse(x), '')", "tx:put(('a' .. x):match '%d+$', '')",
   } do
     it('fails in ' .. body, function()
       local app = old_app("tx:put('before', '') " .. body)
@@ -181,6 +183,10 @@ describe('an app without a value for exact_numbers', function()
     local app = old_app "log(x) tx:put('a', x) tx:put('b', json.encode { x })"
     app:call('p', 1 / 3)
     assert.equal(1 / 3, tonumber(app:get 'a'))
+  end)
+
+  it('changes other texts after it has logged a rounded number', function()
+    assert.is_true(old_app "log('at ' .. x) tx:put(('a/2e+15'):upper(), '')":call('p', ID))
   end)
 
   it('pays nothing for the other digits of a value', function()

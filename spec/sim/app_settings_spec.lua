@@ -5,6 +5,7 @@ local ID, EXACT, ROUNDED = 4000123412341231, '4000123412341231', '4.000123412341
 local FILES = {
   ['procedures/text.lua'] = "return function(tx, id) return '' .. id end",
   ['procedures/store.lua'] = "return function(tx, id) tx:put('account/' .. id, '') end",
+  ['procedures/hashed.lua'] = "return function(tx, id) tx:put(require('flotilla.hash').sha256('' .. id), '') end",
   ['procedures/nulls.lua'] = [[return function() return json.encode(msgpack.decode '\146\1\192') end]],
   ['procedures/doubt.lua'] = 'return function(tx) return #tx:scan { prefix = nil } end',
   ['procedures/range.lua'] = "return function(tx) return #require('tables').t:range(tx, {}) end",
@@ -82,6 +83,7 @@ describe('the settings of a namespace', function()
     local function keeps_its_keys()
       assert.equal(ROUNDED, old:call('text', ID))
       fails('exact_numbers = true', old, 'store', ID)
+      fails('exact_numbers = true', old, 'hashed', ID)
       fails('lists_keep_nulls = true', old, 'nulls')
     end
     keeps_its_keys()

@@ -553,6 +553,7 @@ err_t script_app_call(struct script_app *app, struct script_app_call *call)
     lua_settop(s->L, DESCRIBE);
     forget_modules(app);
     map_free(&app->rounded);
+    s->derive = NULL;
     app->run.call = NULL;
     s->assured = 0;
     if (app->text.cap > SCRIPT_APP_VALUES_MAX)

@@ -52,9 +52,10 @@ struct script_app {
         struct script_app_room budget; /* its `memory_bytes` are all of the state */
         int line;                      /* where the procedure's function begins */
         size_t logged_bytes;
-        uint64_t paused_at; /* script_limit_pause(), while the draft works */
-        uint64_t asked_at;  /* env_now() at the first native.spent() */
-        bool was_revived;   /* by native.try() */
+        uint64_t paused_at;       /* script_limit_pause(), while the draft works */
+        uint64_t asked_at;        /* env_now() at the first native.spent() */
+        bool was_revived;         /* by native.try() */
+        bool has_changed_rounded; /* it has cut, changed or hashed a rounded whole number */
     } run;
     char place[LUA_IDSIZE + 16]; /* of the error: "file:line: ", or empty */
     struct err error;

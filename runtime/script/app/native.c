@@ -12,6 +12,7 @@
 #include "base/must.h"
 #include "base/sha256.h"
 #include "env/env.h"
+#include "sandbox/sandbox.h"
 
 /* A step of background work has no more than these, also where the budget is larger. */
 enum { STEP_INSTRUCTIONS = 1000000, STEP_MS = 1000 };
@@ -240,6 +241,7 @@ static struct bytes hashed_at(lua_State *L, int index)
         script_app_raise(L, "a hash is of a string, not of %s: msgpack.encode() makes one",
                          luaL_typename(L, index));
     script_limit_charge(L, 100 + lua_objlen(L, index) / 2);
+    script_sandbox_text(L, index, NULL);
     return script_app_bytes(L, index);
 }
 

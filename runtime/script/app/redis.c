@@ -18,6 +18,7 @@
 #include "base/map.h"
 #include "base/must.h"
 #include "policy/sources.h"
+#include "sandbox/sandbox.h"
 
 extern const struct embedded_file redis_files[];
 extern const size_t redis_files_count;
@@ -37,6 +38,7 @@ static int l_sha1(lua_State *L)
     char hex[SCRIPT_APP_SHA1_ROOM];
     luaL_checkstring(L, 1);
     script_limit_charge(L, 100 + lua_objlen(L, 1) / 4);
+    script_sandbox_text(L, 1, NULL);
     script_app_sha1(script_app_bytes(L, 1), hex);
     lua_pushstring(L, hex);
     return 1;

@@ -1,6 +1,7 @@
 /* Numbers in an app that has no value for `exact_numbers`. They become text with 14 digits, because its stored keys
  * may have that form. The run notes each text that has lost digits, such as 4.0001234123412e+15 or 1767225600.1235, and
- * fails if it writes one: in a key, a value, or the arguments of a timer.
+ * fails if it writes one: in a key, a value, or the arguments of a timer. What is made from a rounded whole number,
+ * such as its hash, cannot be recognized, so after that any write fails.
  *
  * Only the run's own conversions are noted, so a text of the caller or of a stored row never counts. */
 #include "app_int.h"
@@ -9,6 +10,7 @@
 #include <float.h>
 #include <math.h>
 
+#include "base/keys.h"
 #include "base/must.h"
 
 enum {
@@ -17,25 +19,6 @@ enum {
     TEXT_LEN_MAX = 20,    /* 1.2345678901234e+308 */
 };
 #define DIGITS_LIMIT 1e14
-
-void script_app_note_rounding(lua_State *L, int index)
-{
-    struct script_app *app = script_app_of(L);
-    double x = fabs(lua_tonumber(L, index));
-    bool is_large = x >= DIGITS_LIMIT;
-    if ((!is_large && x == floor(x)) || !isfinite(x) || app->run.is_trusted ||
-        app->run.call == NULL)
-        return;
-    luaL_checkstack(L, 1, "a number");
-    lua_pushnumber(L, x);
-    struct bytes text = script_app_bytes(L, -1);
-    double lost = fabs(lua_tonumber(L, -1) - x); /* a sum of prices is off in its last bit */
-    if (is_large ? lost > 0 : lost > x * DBL_EPSILON && text.len >= FRACTION_LEN_MIN) {
-        script_limit_charge(L, NOTE_COST);
-        must(map_put_u64(&app->rounded, map_hash_bytes(text, 0), app, NULL));
-    }
-    lua_pop(L, 1);
-}
 
 static bool is_of_number(uint8_t c)
 {
@@ -68,6 +51,37 @@ static bool has_noted_text(lua_State *L, const struct map *texts, struct bytes i
     return false;
 }
 
+/* As script_state.derive. A text that is longer than any key is not searched: a loop may read it byte by byte. */
+static void note_change(lua_State *L, int index)
+{
+    struct script_app *app = script_app_of(L);
+    struct bytes text = script_app_bytes(L, index);
+    if (!app->run.is_trusted && !app->run.has_changed_rounded && text.len <= KEYS_LEN_MAX &&
+        memmem(text.data, text.len, "e+", 2) != NULL)
+        app->run.has_changed_rounded = has_noted_text(L, &app->rounded, text, /* is_key */ false);
+}
+
+void script_app_note_rounding(lua_State *L, int index)
+{
+    struct script_app *app = script_app_of(L);
+    double x = fabs(lua_tonumber(L, index));
+    bool is_large = x >= DIGITS_LIMIT;
+    if ((!is_large && x == floor(x)) || !isfinite(x) || app->run.is_trusted ||
+        app->run.call == NULL)
+        return;
+    luaL_checkstack(L, 1, "a number");
+    lua_pushnumber(L, x);
+    struct bytes text = script_app_bytes(L, -1);
+    double lost = fabs(lua_tonumber(L, -1) - x); /* a sum of prices is off in its last bit */
+    if (is_large ? lost > 0 : lost > x * DBL_EPSILON && text.len >= FRACTION_LEN_MIN) {
+        script_limit_charge(L, NOTE_COST);
+        must(map_put_u64(&app->rounded, map_hash_bytes(text, 0), app, NULL));
+        if (is_large)
+            app->state->derive = note_change;
+    }
+    lua_pop(L, 1);
+}
+
 bool script_app_refuses_rounding(const struct script_app *app)
 {
     return !app->run.is_trusted && app->run.call != NULL &&
@@ -78,7 +92,7 @@ bool script_app_refuses_rounding(const struct script_app *app)
 void script_app_refuse_rounded(lua_State *L, struct script_app *app, struct bytes key,
                                struct bytes value)
 {
-    if (has_noted_text(L, &app->rounded, key, /* is_key */ true) ||
+    if (app->run.has_changed_rounded || has_noted_text(L, &app->rounded, key, /* is_key */ true) ||
         has_noted_text(L, &app->rounded, value, /* is_key */ false))
         script_app_leave(L, app,
                          err_set(&app->error, ERR_CALL_FAILED,

@@ -14,11 +14,14 @@ static inline void script_sandbox_spell(lua_State *L, int index)
     if (lua_type(L, index) == LUA_TNUMBER && script_state_of(L)->spell != NULL)
         script_state_of(L)->spell(L, index);
 }
-/* luaL_checklstring() for a text that may be a number. */
+/* luaL_checklstring() for a text that may be a number, and from which the caller makes other values. */
 static inline const char *script_sandbox_text(lua_State *L, int index, size_t *len)
 {
     script_sandbox_spell(L, index);
-    return luaL_checklstring(L, index, len);
+    const char *text = luaL_checklstring(L, index, len);
+    if (script_state_of(L)->derive != NULL)
+        script_state_of(L)->derive(L, index);
+    return text;
 }
 /* Charges `n` instructions, but only in an app: the budget of a merge function must end at the same instruction in
  * every release. For work that is as fast as memcmp(), `n` is the bytes divided by SCRIPT_COPIED_BYTES. */

@@ -96,6 +96,8 @@ struct script_state {
     struct script_app *app; /* whose procedures run in this state */
     /* may replace the number at `index`, which is about to become text, with a better text; NULL: it stays */
     void (*spell)(lua_State *L, int index);
+    /* is told that a function is about to make other values from the text at `index`; may be NULL */
+    void (*derive)(lua_State *L, int index);
 };
 
 struct script_state_config {
