@@ -91,6 +91,20 @@ function cli.create_namespace(name, mode) return primitive('create_namespace', {
 function cli.call(verb, arguments) return primitive('call', { verb = verb, arguments = arguments }) end
 function cli.ask(verb, arguments) return host.call('call', { verb = verb, arguments = arguments, is_quiet = true }).value end
 
+function cli.lacks(verb, argument)
+  local all = cli.ask 'help'
+  for _, row in ipairs(all or {}) do
+    if row.verb == verb then
+      local described = argument and cli.ask('help', { verb = verb })
+      for _, it in ipairs(described and described.arguments or {}) do
+        if it.name == argument then return false end
+      end
+      return described ~= nil
+    end
+  end
+  return all ~= nil
+end
+
 function cli.named(words)
   local named = {}
   for _, word in ipairs(words) do

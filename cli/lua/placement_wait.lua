@@ -43,9 +43,10 @@ function wait.for_empty_scopes(number, known)
   local rules ---@type table[]?
   while true do
     rules = cli.ask 'policy.rules' -- not in force while another store becomes the PD leader
+    if not rules and cli.lacks 'policy.rules' then return end
     local count, name = count_empty(rules or {}, number, known)
     local is_unknown = not rules or rules[1] and rules[#rules].name == '(other rules)'
-    if count == 0 and (not is_unknown or fewest == math.huge and polls == FIRST_POLLS) then break end
+    if count == 0 and (not is_unknown or rules and fewest == math.huge and polls >= FIRST_POLLS) then break end
     if count > 0 and count < fewest then fewest, polls = count, 0 end
     local what = name and ('the empty regions of rule %s to move (%d left)'):format(name, count) or 'the PD leader'
     local pause = name and cli.ask 'policy.paused' or {}

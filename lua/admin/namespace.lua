@@ -112,16 +112,29 @@ local function wait_for_rules(cli, id, known)
   if pending.warning then cli.warn('%s', pending.warning) end
 end
 
---- Returns the function to call with the id of the new namespace. Until an upgrade is finalized, stores may run a program
---- that makes no write wait. The command then waits even without --wait, but does not fail.
+--- Returns true if there are rules, and stores may run a program that makes no write wait, as until an upgrade is finalized.
+---@param cli kv.Cli
+---@return boolean?  nil: the cluster does not answer
+local function is_unguarded(cli)
+  local status = cli.ask 'status'
+  if status and (status.cluster_version or PLACED_VERSION) >= PLACED_VERSION then return false end
+  local rules = cli.ask 'policy.rules'
+  if rules then return rules[1] ~= nil end
+  if cli.lacks 'policy.rules' then return false end
+end
+
+--- Returns the function to call with the id of the new namespace. If its writes may not wait, the command waits even without
+--- --wait, but does not fail.
 ---@param cli kv.Cli
 ---@param given table
 ---@return fun(id: integer)
 local function waiter(cli, given)
-  local is_early = not given.wait and ((cli.ask 'status' or {}).cluster_version or PLACED_VERSION) < PLACED_VERSION
-  local known = (given.wait or is_early and (cli.ask 'policy.rules' or {})[1]) and known_problems(cli)
+  local waits = given.wait or is_unguarded(cli)
+  local known = waits and known_problems(cli) or {}
   return function(id)
-    local why = known and wait_for_rules(cli, id, known)
+    if waits == nil then waits = is_unguarded(cli) end
+    local why = waits == nil and 'the rules cannot be read: see flotilla policy rules before you write to it'
+      or waits and wait_for_rules(cli, id, known)
     if why then cli.fail(given.wait and cli.NO or cli.OK, 'the namespace was created, but %s', why) end
   end
 end

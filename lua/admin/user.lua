@@ -73,23 +73,24 @@ local function import(arguments, host)
   return result
 end
 
---- Waits until all nodes have confirmed the latest users. Returns those that have not; nil: all have, or the cluster runs an earlier
---- version, which does not tell.
+--- Waits until all nodes have confirmed the latest users. Returns those that have not; nil: all have, or the node has the verbs of an
+--- earlier release, which do not tell.
 ---@param cli kv.Cli
 ---@return string?
 local function find_unaware(cli)
-  local unaware = 'some nodes'
-  for _ = 1, CONFIRM_MS / POLL_MS do
+  local now = require('posix').now
+  local unaware, deadline = 'some nodes', now() + CONFIRM_MS
+  while now() < deadline do
     local nodes = cli.ask('store.list', { users = true })
-    if not nodes then return not cli.ask 'store.list' and unaware or nil end
-    local names, may_confirm = {}, false
-    for _, node in ipairs(nodes) do
+    if not nodes and cli.lacks('store.list', 'users') then return nil end
+    local names, may_confirm = {}, not nodes
+    for _, node in ipairs(nodes or {}) do
       if node.has_latest_users == false and node.state ~= 'removed' then
         names[#names + 1] = ('%s %s (%s)'):format(node.state == 'gateway' and 'gateway' or 'store', tostring(node.id), node.address)
         may_confirm = may_confirm or node.state ~= 'down'
       end
     end
-    unaware = names[1] and table.concat(names, ', ')
+    if nodes then unaware = names[1] and table.concat(names, ', ') end
     if not may_confirm then break end
     cli.sleep(POLL_MS)
   end

@@ -49,6 +49,7 @@ host = { call = function() end, verb = function() end, sleep = function() end, w
 ---@field connect fun()
 ---@field call fun(verb: string, arguments: table?): any runs a verb on the node
 ---@field ask fun(verb: string, arguments: table?): any like call(), but returns nil instead of failing
+---@field lacks fun(verb: string, argument: string?): boolean the node says that it has no such verb, or argument; false if it is silent
 ---@field run fun(verb: string, arguments: table?): integer runs a verb, prints its answer, and returns the exit code
 ---@field show_answer fun(verb: string, answer: any) prints an answer as run() does
 ---@field show fun(value: any) prints a value with all its columns, in the format of -o
