@@ -11,11 +11,11 @@ for id = 1, 6 do STORES[id] = { id = u64(id), usable = true, shown = { id = id, 
 local function in_eu(store) return store.id <= 3 end
 
 -- Returns the table after `saved`. `ids`: those of the namespaces that exist, by name.
-local function next_table(saved, rule, ids, now)
+local function next_table(saved, rule, ids, now, replicas, others)
   local namespaces = { default = { id = 1, replicas = 3 }, ['http-idempotency-records'] = { id = HOME, replicas = 3 } }
-  for name, id in pairs(ids) do namespaces[name] = { id = id, replicas = 3, mode = 'txn' } end
-  local rules = files.check({ ['rules.eu'] = rule }, function() return 7 end)
-  return hard.tabulate(rules, u64(2), STORES, namespaces, dropped.find(saved, namespaces, now))
+  for name, id in pairs(ids) do namespaces[name] = { id = id, replicas = replicas or 3, mode = 'txn' } end
+  local rules = files.check({ ['rules.eu'] = rule, ['rules.others'] = others }, function() return 7 end)
+  return hard.tabulate(rules, u64(2), STORES, namespaces, dropped.find(saved, rules, namespaces, now))
 end
 
 -- Returns the names of the rules that cover a key.
@@ -57,5 +57,29 @@ describe('the records of a dropped namespace', function()
     local saved = next_table(next_table(nil, rule, { shop = 3, logs = 4 }, 0), rule, { shop = 3 }, 0)
     assert.same('', rules_of_record(saved, 4, 'k'))
     assert.is_nil(saved.dropped)
+  end)
+end)
+
+describe('records that stop following their rules', function()
+  local rule, ids = { scope = { namespace = 'shop', prefix = 'eu/' }, may_hold = in_eu }, { shop = 3, logs = 4 }
+  local many = { scope = {}, may_hold = in_eu }
+  for i = 1, 1001 do many.scope[i] = { namespace = 'logs', prefix = ('%04d/'):format(i) } end
+
+  for cause, change in pairs { ['fewer replicas'] = { 1 }, ['too many ranges'] = { 3, many } } do
+    it('keep them for two days, and get no new values: ' .. cause, function()
+      local saved = next_table(nil, rule, ids, 0)
+      assert.is_nil(saved.unfollowed)
+      for day, expected in ipairs { 'eu', 'eu', '', '' } do
+        saved = next_table(saved, rule, ids, day * DAY_MS, unpack(change))
+        assert.same({ expected, 3 }, { rules_of_record(saved, 3, 'eu/1'), saved.unfollowed[1] })
+      end
+    end)
+  end
+
+  it('do not stop a rule that holds only with fewer replicas', function()
+    local narrow = { scope = rule.scope, may_hold = function(store) return store.id == 1 end }
+    local saved = next_table(nil, narrow, ids, 0)
+    assert.is_string(saved.rules[1].problem)
+    assert.is_nil(next_table(saved, narrow, ids, 0, 1).rules[1].problem)
   end)
 end)

@@ -118,7 +118,7 @@ local function own_table(view, digest, earlier)
   local kept = cached('labels', input .. tostring(earlier and view.rules_id), function() return labels.keep(checked, stores, earlier) end)
   local left = cached('dropped', ('%s %s %d'):format(parts[2], tostring(view.rules_id), math.floor(view.now / HOUR_MS)), function()
     local in_force = read_hard(view)
-    return dropped.find(in_force and in_force.saved, namespaces, view.now)
+    return dropped.find(in_force and in_force.saved, checked, namespaces, view.now)
   end)
   return cached('table', input .. kept.input .. left.input .. hooks.other_inputs(view), function()
     local shown = {}

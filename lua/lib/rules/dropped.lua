@@ -6,7 +6,10 @@
 --   before        [ eu/ )     [ shop eu/ )
 --   dropped                   [ shop eu/ )
 --   two days on
+--
+-- So it is with a namespace whose records stop following its rules (records.lua). Its new ones have no values.
 local ranges = require 'lib.rules.ranges'
+local records = require 'lib.rules.records'
 local scopes = require 'lib.rules.scopes'
 
 local dropped = {}
@@ -19,18 +22,18 @@ local KEPT_MAX = 1000                -- namespaces: each costs regions, and room
 ---@field ends? table<string, number>      by the id of a namespace: when its records are gone
 ---@field input string                     the same text for the same keys
 
---- Returns the keys of a rule's row that are in the records of dropped namespaces, as pairs of an id and its bounds.
+--- Returns the keys of a rule's row that are in records which follow no rule any more, as pairs of an id and its bounds.
 ---@param row kv.TableRule
 ---@param home integer
----@param is_live table<integer, true>
+---@param is_followed table<integer, boolean>  nil: the namespace was dropped
 ---@return { id: integer, bounds: kv.Bounds }[]
-local function find_in_row(row, home, is_live)
+local function find_in_row(row, home, is_followed)
   local all, found = ranges.minus(ranges.bounds(row), { '', scopes.encode(home), scopes.encode(home + 1), ranges.END }), {}
   for i = 1, #all, 2 do
     local from, to = all[i], all[i + 1]
     for id = math.max(1, (scopes.decode(from:sub(5)))), (scopes.decode(to:sub(5))) do
       local first, after = scopes.encode(home, scopes.encode(id)), scopes.encode(home, scopes.encode(id + 1))
-      if not is_live[id] and first < to then
+      if not is_followed[id] and first < to then
         found[#found + 1] = { id = id, bounds = { from > first and from or first, to < after and to or after } }
       end
     end
@@ -38,20 +41,28 @@ local function find_in_row(row, home, is_live)
   return found
 end
 
---- Returns the records of dropped namespaces that a table keeps from some stores, unless they have expired.
+--- Returns true if a rule has allowed too few stores for its records. Fewer replicas may be what lets it hold.
+---@param row kv.TableRule
+---@param home kv.Namespace
+---@return boolean
+local function was_short(row, home) return row.problem ~= nil and select(2, row.voter:gsub('%z', '')) < home.replicas end
+
+--- Returns the records that a table keeps from some stores, and that these rules would not cover, unless they have expired.
 ---@param saved? kv.RuleTable
+---@param rules kv.CheckedRule[]
 ---@param namespaces table<string, kv.Namespace>
 ---@param now number
 ---@return kv.DroppedRecords
-function dropped.find(saved, namespaces, now)
-  local home, is_live, pieces = namespaces['http-idempotency-records'], {}, {}
+function dropped.find(saved, rules, namespaces, now)
+  local home, can_follow, is_followed, pieces = namespaces[records.HTTP], records.can_follow(rules), {}, {}
   local found = { bounds = {}, input = '' }
   if not (saved and home) then return found end
-  for _, namespace in pairs(namespaces) do is_live[namespace.id] = true end
+  for _, namespace in pairs(namespaces) do is_followed[namespace.id] = can_follow and namespace.replicas >= home.replicas end
   for _, row in ipairs(saved.rules) do
     -- A rule for the whole cluster still covers them.
-    for _, piece in ipairs(row.voter and row.learner and row.from ~= '' and find_in_row(row, home.id, is_live) or {}) do
-      local ends = saved.dropped and saved.dropped[tostring(piece.id)] or now + KEPT_MS
+    for _, piece in ipairs(row.voter and row.learner and row.from ~= '' and find_in_row(row, home.id, is_followed) or {}) do
+      local ends = saved.dropped and saved.dropped[tostring(piece.id)]
+        or is_followed[piece.id] == false and was_short(row, home) and now or now + KEPT_MS
       pieces[#pieces + 1] = ends > now and { name = row.name, id = piece.id, bounds = piece.bounds, ends = ends } or nil
     end
   end

@@ -568,8 +568,8 @@ function hard.tabulate(rules, digest, stores, namespaces, dropped)
     if rule.given.max_down_ms then saved.max_down_ms = math.max(rule.given.max_down_ms --[[@as number]], saved.max_down_ms or 0) end
     read_labels(rule, stores)
   end
-  saved.patterns, saved.unfollowed = patterns_of(saved.rules), records.unfollowed(saved.rules, namespaces)
   saved.usable, saved.dropped = saved.version and table.concat(usable), dropped and dropped.ends
+  saved.patterns, saved.unfollowed = patterns_of(saved.rules), records.unfollowed(saved.rules, namespaces, saved.dropped)
   local function check(segment, replicas, note) check_segment(saved, segment, stores, replicas, note) end
   local segments = rows:set_failing_apart(saved, check)
   exclusive.find_rivals(reserving, stores, checked, report)

@@ -16,7 +16,7 @@ local HTTP, JOURNAL = 'http-idempotency-records', 'flotilla-standby'
 local FOLLOWED_PIECES_MAX = 1000 -- in the scopes of all rules: each costs regions, and room in the table
 local ALL = { '', ranges.END }
 
-records.NAMES = { HTTP, JOURNAL }
+records.HTTP, records.NAMES = HTTP, { HTTP, JOURNAL }
 records.OF_HTTP = { ['http-idempotency'] = true, [HTTP] = true } -- before cluster version 5 the first had the records
 
 --- Returns the namespace of the HTTP records, or else those that are being restored as that, by ascending id. These must be
@@ -67,14 +67,22 @@ local function in_home(home, bounds)
   return theirs
 end
 
+--- Returns true if HTTP records can follow these rules.
+---@param rules kv.CheckedRule[]
+---@return boolean
+function records.can_follow(rules)
+  local pieces = 0
+  for _, rule in ipairs(rules) do pieces = pieces + #rule.scope.bounds / 2 end
+  return pieces <= FOLLOWED_PIECES_MAX
+end
+
 --- Returns a function that adds to a range of a rule the records of its keys.
 ---@param rules kv.CheckedRule[]
 ---@param namespaces table<string, kv.Namespace>
 ---@return fun(range: kv.Range, scope: kv.Scope): kv.Range
 function records.adder(rules, namespaces)
-  local homes, pieces = { namespaces[JOURNAL] and { id = namespaces[JOURNAL].id, left_out = {} } }, 0
-  for _, rule in ipairs(rules) do pieces = pieces + #rule.scope.bounds / 2 end
-  for _, home in ipairs(pieces <= FOLLOWED_PIECES_MAX and http_homes(namespaces) or {}) do
+  local homes = { namespaces[JOURNAL] and { id = namespaces[JOURNAL].id, left_out = {} } }
+  for _, home in ipairs(records.can_follow(rules) and http_homes(namespaces) or {}) do
     homes[#homes + 1] = { id = home.id, left_out = with_fewer_replicas(namespaces, home) }
   end
   if not homes[1] then return function(range) return range end end
@@ -98,8 +106,9 @@ end
 --- records (runtime/pd/plan/unfollowed.h).
 ---@param rows kv.TableRule[]
 ---@param namespaces table<string, kv.Namespace>
+---@param kept? table<string, number>  by id: the namespaces whose records are covered only until they expire (dropped.lua)
 ---@return integer[]?  ascending ids that alternately begin and end a range; nil if there are none
-function records.unfollowed(rows, namespaces)
+function records.unfollowed(rows, namespaces, kept)
   local newest = table.remove(http_homes(namespaces))
   if not newest then return nil end
   local home, own, starts, ends, ids = newest.id, {}, {}, {}, {}
@@ -114,6 +123,9 @@ function records.unfollowed(rows, namespaces)
         ends[#ends + 1] = key == scopes.encode(home + 1) and ranges.END or scopes.encode(rest == '' and id or id + 1)
       end
     end
+  end
+  for _, it in pairs(kept and namespaces or {}) do
+    if kept and kept[tostring(it.id)] then starts[#starts + 1], ends[#ends + 1] = scopes.encode(it.id), scopes.encode(it.id + 1) end
   end
   for i, key in ipairs(ranges.union(starts, ends)) do ids[i] = key ~= ranges.END and scopes.decode(key) or nil end
   return ids[1] and ids

@@ -86,7 +86,7 @@ function retained.extend(hard, namespaces)
       add_members(rows[i], newer, add_records)
     end
   end
-  saved.rules, saved.places, saved.unfollowed = rows, places_of(hard, rows), records.unfollowed(rows, namespaces)
+  saved.rules, saved.places, saved.unfollowed = rows, places_of(hard, rows), records.unfollowed(rows, namespaces, saved.dropped)
   return saved
 end
 
