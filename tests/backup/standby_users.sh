@@ -129,5 +129,13 @@ sleep 1 # a revocation covers its whole second
 run 0 as anna2 restore "$tmp/moved" --at "$before_removal"
 run 0 as anna2 user show thief && says admin
 run '3|4' as thief status && errs revoked
+
+case_of 'and is refused if they cannot be read'
+new_second_cluster unread "$tls"
+last=$(find "$tmp/moved/changes" -type f -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2-)
+truncate -s -1 "$last"
+run 1 as anna2 restore "$tmp/moved" --at "$before_removal" && errs 'nothing was restored' && errs --as-is
+run 0 as anna2 namespace list -o raw && out=$(cut -f2 <<<"$out") && is default
+run 0 as anna2 restore "$tmp/moved" --at "$before_removal" --as-is && errs 'repeat the revocations'
 [ "$failures" = 0 ] || tail -n 30 "$tmp/standby"
 finish

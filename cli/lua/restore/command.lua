@@ -8,13 +8,13 @@ local native = require 'repository.native'
 local policy = require 'restore.policy'
 local users = require 'restore.users'
 
-local OF_STANDBY = { 'follow', 'promote', 'alert-after', 'as-is', 'stopped-at' }
+local OF_STANDBY = { 'follow', 'promote', 'alert-after', 'stopped-at' }
 
 ---@class restore.Backup a result of native.open_backup()
 ---@field chain any  its files
 ---@field head restore.Head
 
---- Returns the latest users that can be read in a repository, as in the head of a backup.
+--- Returns the latest users of a repository, as in the head of a backup. With --as-is, the latest that can be read.
 ---@param given table
 ---@return string
 local function read_latest_users(given)
@@ -22,18 +22,23 @@ local function read_latest_users(given)
   local function read_from(backup)
     local at = changes.position_of(backup)
     text = native.read_head(repo:streams_of(backup)).users
-    changes.skim(repo, at, function(piece)
+    local gap = changes.skim(repo, at, function(piece)
       for _, event in ipairs(piece.events) do
         if event.name == 'users' and event.stamp > u64(at.done) then text = event.text end
       end
     end)
-    return true
+    return not gap
   end
   catalog.last(repo.backups, function(backup)
-    if not backup.problem and not cli.quietly(read_from, backup) then is_whole = false end
+    if backup.problem or not cli.quietly(read_from, backup) then is_whole = false end
     return text ~= ''
   end)
-  if not is_whole then cli.warn 'some later files cannot be read: repeat the revocations that only they have' end
+  if is_whole then return text end
+  if not given['as-is'] then
+    cli.fail(cli.NO, 'nothing was restored: some later files cannot be read, so revoked certificates might work again. `flotilla backup '
+      .. 'verify` names the files. To go on without them, give --as-is, and repeat the later revocations')
+  end
+  cli.warn 'some later files cannot be read: repeat the revocations that only they have'
   return text
 end
 
@@ -102,6 +107,8 @@ local function check_options(given)
     cli.usage '--buckets requires --namespace, the namespace that gets them'
   elseif parts > 1 then
     cli.usage '--policy, --users, --scripts and --namespace cannot be used together: run a separate restore for each'
+  elseif given['as-is'] and not given.at then
+    cli.usage '--as-is requires --promote or --at'
   elseif given.force and not given.users then
     cli.usage '--force requires --promote or --users'
   elseif given['loosen-rules'] and not given.policy then

@@ -15,6 +15,7 @@ local hooks = require 'lib.rules.hooks'
 local native = require 'repository.native'
 local posix = require 'posix'
 local ranges = require 'lib.rules.ranges'
+local records = require 'lib.rules.records'
 local replay = require 'lib.replay'
 local revisions = require 'lib.revisions'
 local scopes = require 'lib.rules.scopes'
@@ -23,7 +24,7 @@ local placement = {}
 
 local PLANS_MAX = 10 -- until the rules are in force
 local ENOUGH = 255   -- in `places`
-local HTTP_RECORDS = 'http-idempotency-records'
+local PLACED_VERSION = 8 -- of the cluster
 local POLL_MS, PATIENCE_MS = 250, 120000 -- without progress
 
 ---@class restore.Namespace one that gets rows
@@ -237,7 +238,7 @@ local function find_covered(it, wanted, keys, rows)
     local own = common({ scopes.encode(it.ids[namespace]), scopes.encode(it.ids[namespace] + 1) }, keys)
     for _, row in ipairs(own[1] and rows or {}) do
       if ranges.overlap(ranges.bounds(row), own) then
-        if namespace.name ~= HTTP_RECORDS then return ('the rows of "%s"'):format(namespace.name), row end
+        if namespace.name ~= records.HTTP then return ('the rows of "%s"'):format(namespace.name), row end
         of_records = row
       end
     end
@@ -298,6 +299,17 @@ end
 
 -- ---- Waiting ----
 
+--- Returns the answer of namespace.misplaced. Without one the rows wait, unless the cluster may be too old to give it.
+---@param name string
+---@return { reason: string?, is_stuck: boolean? }
+local function ask_misplaced(name)
+  local answer = cli.ask('namespace.misplaced', { name = name })
+  if answer then return answer end
+  local version = tonumber(tostring(cli.call('status').cluster_version)) or 0
+  local is_old = version > 0 and version < PLACED_VERSION or cli.lacks 'namespace.misplaced'
+  return is_old and {} or { reason = 'the PD leader does not say where it is' }
+end
+
 --- Returns what the rows of these namespaces still wait for, and a number that falls as that comes nearer.
 ---@param ids integer[]
 ---@param ignores_rules boolean?  a namespace whose rules cannot hold is opened all the same
@@ -311,7 +323,7 @@ local function find_pending(ids, ignores_rules)
   if pending.waits_for then return pending.waits_for, pending.regions end
   local what, left
   for _, namespace in ipairs(cli.call 'namespace.list') do -- a rule that cannot hold may still have replicas to move
-    local misplaced = is_wanted[namespace.id] and cli.ask('namespace.misplaced', { name = namespace.name }) or {}
+    local misplaced = is_wanted[namespace.id] and ask_misplaced(namespace.name) or {}
     if misplaced.is_stuck and not ignores_rules then misplaced = cli.call('namespace.vacate', { name = namespace.name }) end
     if misplaced.is_stuck and ignores_rules then
       cli.ask('namespace.admit', { name = namespace.name })

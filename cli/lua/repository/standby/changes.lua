@@ -139,8 +139,9 @@ end
 ---@param repo repository.Contents
 ---@param at repository.Position
 ---@param look fun(piece: repository.Piece)
+---@return string? gap
 function changes.skim(repo, at, look)
-  changes.catch_up(repo, at, function(piece)
+  return changes.catch_up(repo, at, function(piece)
     look(piece)
     for _, fields in ipairs { changes.steps_of(at, piece) } do token.merge(at, fields) end
   end)
