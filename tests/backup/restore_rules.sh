@@ -37,6 +37,17 @@ until_does has_saved_rule eu
 stop follower
 run 0 "$f" backup create "$tmp/all"
 
+case_of 'a backup through a gateway is whole only if its lua_dir has the rules in force'
+rule outdated carts carts moon
+cluster_gateway 2 "policy = { lua_dir = '$tmp/outdated', watch = false },"
+gateway=127.0.0.1:${cluster_ports[2]}
+until_does "$f" -e "$gateway" kv get -n orders 1
+run 1 "$f" -e "$gateway" backup create "$tmp/of-outdated" && errs 'lacks hard rules'
+rule outdated eu orders us
+run 0 "$f" -e "$gateway" policy reload
+run 0 "$f" -e "$gateway" backup create "$tmp/of-gateway"
+cluster_kill 2
+
 case_of 'a cluster with its own policy needs the rule, although that allows all its stores'
 new_site second
 run 1 in_second restore "$tmp/all" --namespace orders && errs 'rule eu of the backup' && errs 'joins later' && errs --ignore-rules

@@ -38,17 +38,13 @@ local function record_receipt(backup, host)
   return { is_recorded = false }
 end
 
---- Returns true if this node's lua_dir may not have the hard rules that are in force. A gateway does not report its rules.
+--- Returns true if this node's lua_dir may not have the hard rules that are in force. Those of the PD leader are about to be.
 ---@param status table
 ---@param host kv.Host
 ---@return boolean
 local function lacks_rules(status, host)
-  local has_rules, node = false, status.other_rules_on and status.other_rules_on[1] and host.call('status').node_id
-  for _, store in ipairs(status.other_rules_on or {}) do
-    if tostring(store) == tostring(node) then return true end
-  end
-  for _, file in ipairs(host.call('policy.export')) do has_rules = has_rules or file.name:find '^rules/' ~= nil end
-  return status.awaits_consent or not has_rules
+  local own = tostring(host.call('status', { with_rules = true }).rules_digest or 0)
+  return status.awaits_consent or own == '0' or own ~= tostring(status.digest_in_force) and own ~= tostring(status.digest_of_leader)
 end
 
 --- Returns the policy that a restore must push, the options of Redis, and in `pauses` the `still_ms` of paused namespaces by id.

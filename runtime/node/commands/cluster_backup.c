@@ -55,8 +55,8 @@ static void describe_rules(struct node *n, struct value *ret)
         pd_describe_rules(n->pd, &view, script_host_rules_digest(n->scripts), &rules);
     value_set_bool(ret, "retains_rules", !value_get_bool(&rules, "in_force", false));
     value_set_bool(ret, "awaits_consent", value_get_bool(&rules, "awaits_consent", false));
-    if (value_get(&rules, "other_rules_on") != NULL)
-        value_put_copy(value_set(ret, "other_rules_on"), value_get(&rules, "other_rules_on"));
+    value_set_u64(ret, "digest_in_force", pd_rules_digest(pd_rules_in_force(n->pd)));
+    value_set_u64(ret, "digest_of_leader", script_host_rules_digest(n->scripts));
     value_put_nil(&rules);
 }
 

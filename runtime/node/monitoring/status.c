@@ -12,7 +12,6 @@ static const char *const states[] = { "opening", "serving", "draining", "drained
 
 struct value *node_info_status(struct node *n, const struct value *arguments)
 {
-    (void)arguments;
     const struct region_stats *s = region_stats(n->regions);
     struct value *v = value_new(VALUE_MAP);
     char hex[2 * STORAGE_CLUSTER_ID + 1], not_ready[512];
@@ -56,6 +55,8 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
         script_get_bundle_info(n->scripts, &b);
         value_set_text(v, "scripts", b.digest);
         value_set_text(v, "scripts_from", b.source);
+        if (value_get_bool(arguments, "with_rules", false))
+            value_set_u64(v, "rules_digest", script_host_rules_digest(n->scripts));
         b.last_error[strcspn(b.last_error, "\n")] = '\0'; /* without the quoted line */
         if (b.last_error[0] != '\0')
             value_set_text(v, "scripts_refused", b.last_error);
