@@ -153,7 +153,8 @@ static err_t check_whole(void *self, uint32_t id, struct err *e)
     return err_set(
         e, ERR_SERVER_IS_BUSY,
         "namespace \"%s\" is being restored: wait for flotilla restore, or run it again. "
-        "To abandon it, run flotilla namespace drop " RESTORE_LOCK_PREFIX "%08x",
+        "To abandon it, run flotilla namespace drop " RESTORE_LOCK_PREFIX
+        "%08x, and delete the key \"" BACKUP_MARK "\" if \"default\" has it",
         ns != NULL ? ns->name : "default", id);
 }
 
