@@ -59,6 +59,21 @@ describe('a new namespace', function()
     assert.equal('eu', areas 'old')
   end)
 
+  it('waits for the split at a prefix even on allowed stores, because both halves get the recorded replies', function()
+    c = sim.cluster { stores = { eu, eu, par }, rules = {
+      tenants = ("return { scope = { namespace = 'tenant-*', prefix = 'eu/' }, %s }"):format(IN_EU),
+    } }
+    c:run(6)
+    c:admin('policy.pause', { repairs = true })
+    c:admin('namespace.create', { name = 'tenant-a' })
+    c:run(10)
+    assert.matches('has yet to be split for rule tenants', waiting()['tenant-a'].reason)
+    assert.equal(1, c:admin('policy.rules')[1].misplaced) -- a push waits for these
+    c:admin 'policy.resume'
+    c:wait(function() return not next(waiting()) end, 60, 'it is admitted')
+    assert.equal(3, #c:regions(nil, 'tenant-a'))
+  end)
+
   it('does not wait for replicas or zones that are missing', function()
     for _, fields in ipairs { IN_EU .. ', voters = 5', IN_EU .. ", isolate = 'zone'",
       IN_EU .. ', min_per = { zone = { ams = 1 } }', "isolate = 'rack'" } do

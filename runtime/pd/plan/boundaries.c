@@ -5,6 +5,7 @@
 #include "base/must.h"
 #include "pd/rules.h"
 #include "pd/unfollowed.h"
+#include "plan/forbidden.h"
 #include "storage/state.h"
 
 #define UNKNOWN BYTES("?") /* in place of a list of rules */
@@ -32,20 +33,6 @@ static void add_rule(const struct pd_rules *t, size_t number, struct buf *lists)
              i < t->segment_count && bytes_compare(t->segments[i].from, to) < 0; i++)
             must_append(&lists[i], bytes_from(id, sizeof id));
     }
-}
-
-/* No call runs in the namespaces of records (lua/lib/rules/records.lua), which repeat the boundaries of all others. */
-static bool begins_inside_namespace(const struct pd_rules *t, size_t segment)
-{
-    const struct value *followers = value_get(t->tree, "followers");
-    if (segment == t->segment_count || t->segments[segment].from.len <= ID_BYTES)
-        return false;
-    uint32_t ns = load_u32_be(t->segments[segment].from.data);
-    for (size_t i = 0; followers != NULL && followers->kind == VALUE_LIST && i < followers->count;
-         i++)
-        if (followers->items[i].kind == VALUE_NUMBER && followers->items[i].number == ns)
-            return false;
-    return true;
 }
 
 /* The ids alternately begin and end a range. The limit is odd, so beyond it all namespaces count. */
@@ -80,7 +67,7 @@ void pd_boundaries_make(const struct pd_rules *t, struct pd_boundaries *ret)
         struct bytes rules = buf_bytes(&lists[i]);
         if (bytes_equal(rules, last) ||
             storage_key_compare(UNFOLLOWED_NS, BYTES(""), t->segments[i].from) <= 0 ||
-            !(begins_inside_namespace(t, i) || begins_inside_namespace(t, i + 1)))
+            !(pd_forbidden_is_inner(t, i) || pd_forbidden_is_inner(t, i + 1)))
             continue;
         last = packed.len + rules.len < PD_BOUNDARIES_BYTES_MAX ? rules : UNKNOWN;
         put_sized(&packed, t->segments[i].from);

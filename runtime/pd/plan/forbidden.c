@@ -2,6 +2,7 @@
  * zones, break a rule too, but put no row into a wrong place. */
 #include "plan/forbidden.h"
 
+#include "base/codec.h"
 #include "base/must.h"
 #include "pd_int.h"
 
@@ -50,13 +51,47 @@ static bool has_no_place(const struct pd_rules *t, const struct pd_region_view *
     return allowed < voters && allowed >= r->places && allowed < r->replicas;
 }
 
+/* No call runs in the namespaces of records (lua/lib/rules/records.lua), which repeat the boundaries of all others. */
+bool pd_forbidden_is_inner(const struct pd_rules *t, size_t segment)
+{
+    const struct value *followers = value_get(t->tree, "followers");
+    if (segment == t->segment_count || t->segments[segment].from.len <= sizeof(uint32_t))
+        return false;
+    uint32_t ns = load_u32_be(t->segments[segment].from.data);
+    for (size_t i = 0; followers != NULL && followers->kind == VALUE_LIST && i < followers->count;
+         i++)
+        if (followers->items[i].kind == VALUE_NUMBER && followers->items[i].number == ns)
+            return false;
+    return true;
+}
+
+/* Returns true if the rule's scope begins or ends between two keys that the region has of one namespace. The split
+ * there gives the recorded replies of calls to both halves (storage/results.h), and one may then go to any store. */
+static bool awaits_split(const struct pd_rules *t, const struct pd_rule *rule,
+                         const struct pd_region_view *r)
+{
+    if (!r->straddles)
+        return false;
+    size_t first = pd_rules_find(t, r->start_key), end = pd_rules_end(t, first, r);
+    for (size_t i = first + 1; i < end; i++)
+        if (pd_rules_cover(t, rule, i - 1, i) != pd_rules_cover(t, rule, i, i + 1) &&
+            pd_forbidden_is_inner(t, i))
+            return true;
+    return false;
+}
+
 err_t pd_forbidden_check(const struct pd_rules *t, const struct pd_rule *rule,
                          const struct pd_region_view *r, struct err *e)
 {
-    uint64_t store = pd_rule_places_rows(rule) ? find_store(t, rule, r) : 0;
-    if (store == 0)
+    if (!pd_rule_places_rows(rule))
+        return ERR_OK;
+    uint64_t store = find_store(t, rule, r);
+    if (store == 0 && !awaits_split(t, rule, r))
         return ERR_OK;
     struct bytes name = value_get_bytes(rule->fields, "name", BYTES("")), obstacle = BYTES("");
+    if (store == 0)
+        return err_set(e, ERR_SERVER_IS_BUSY, "region %llu has yet to be split for rule %.*s",
+                       ID(r->id), TEXT_OF(name));
     if (r->forced)
         obstacle = BYTES("it was placed by force: run flotilla region release");
     else if (value_get(rule->fields, "keeps_answers") != NULL)

@@ -4,6 +4,10 @@
 #include "pd/policy.h"
 
 struct pd;
+struct pd_rules;
+
+/* Returns true if a segment of the table begins inside a namespace in which calls can run. */
+bool pd_forbidden_is_inner(const struct pd_rules *t, size_t segment);
 
 struct pd_search {
     struct bytes from, to; /* the keys */
