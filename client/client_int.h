@@ -454,7 +454,7 @@ bool client_op_goes_to_pd(const struct client_op *op);
 bool client_op_writes_keys(const struct client_op *op);
 /* Returns true for a request whose keys are in a namespace that is cached as an eventual one. */
 bool client_op_is_eventual(const struct flotilla *f, const struct client_op *op);
-/* Returns true for a read whose result may be stale (flotilla_set_staleness(), flotilla_set_at()). */
+/* Returns true for a read whose result may be stale (flotilla_set_staleness(), flotilla_set_at_least()). */
 bool client_op_may_be_stale(const struct client_op *op);
 
 /* ---- retry.c ---- */

@@ -351,9 +351,14 @@ void flotilla_set_staleness(struct flotilla *f, uint32_t max_age_ms)
     f->stale_ms = max_age_ms;
 }
 
-void flotilla_set_at(struct flotilla *f, uint64_t stamp)
+void flotilla_set_at_least(struct flotilla *f, uint64_t stamp)
 {
     f->read_at = stamp;
+}
+
+void flotilla_set_at(struct flotilla *f, uint64_t stamp)
+{
+    flotilla_set_at_least(f, stamp);
 }
 
 bool flotilla_set_trace(struct flotilla *f, const char *traceparent)

@@ -197,7 +197,7 @@ TEST(stamp_can_be_required_by_reads)
     uint64_t stamp = put(db, "a");
     CHECK_EQ(flotilla_get(db, 1, FLOTILLA_TEXT("a"), &value, &e), FLOTILLA_OK);
     CHECK(leader.seen == 0 && leader.stale_ms == 0 && leader.at == 0);
-    flotilla_set_at(db, stamp);
+    flotilla_set_at_least(db, stamp);
     CHECK_EQ(flotilla_get(db, 1, FLOTILLA_TEXT("a"), &value, &e), FLOTILLA_OK);
     CHECK(leader.seen == 0 && leader.stale_ms == 0 && leader.at == stamp);
     flotilla_set_staleness(db, 20);

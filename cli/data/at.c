@@ -58,6 +58,6 @@ int at_least(struct cli *cli)
                          "--at-least must be the stamp of a write (kv put --stamp) or of flotilla "
                          "tso, or a time like 2026-01-02T03:04:05Z; not \"%s\"",
                          text);
-    flotilla_set_at(cli->db, stamp);
+    flotilla_set_at_least(cli->db, stamp);
     return code;
 }

@@ -246,6 +246,8 @@ FLOTILLA_API void flotilla_set_staleness(struct flotilla *db, uint32_t max_age_m
  * flotilla_set_staleness() is set too, a replica must fulfil both conditions. 0, the default: reads go to the leader,
  * unless flotilla_set_staleness() allows other replicas. Reads fail with HLC_REFUSED if the stamp is far ahead of the
  * servers' clocks. */
+FLOTILLA_API void flotilla_set_at_least(struct flotilla *db, uint64_t stamp);
+/* The former name of flotilla_set_at_least(). It does not read the past; flotilla/snapshot.h does. */
 FLOTILLA_API void flotilla_set_at(struct flotilla *db, uint64_t stamp);
 
 /* Returns the newest stamp that the handle has seen, in results of its writes or in data that it has read; 0: none.

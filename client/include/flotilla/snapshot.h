@@ -11,7 +11,7 @@
  *
  * A snapshot is only a stamp. It holds nothing in the cluster, need not be closed, and other handles and programs may
  * read at it too. A read always gives the same result, until the stamp is older than the namespace's history: then it
- * fails with SNAPSHOT_EXPIRED. flotilla_set_staleness() and flotilla_set_at() have no effect here. */
+ * fails with SNAPSHOT_EXPIRED. flotilla_set_staleness() and flotilla_set_at_least() have no effect here. */
 #pragma once
 
 #include "flotilla/watch.h"
