@@ -80,7 +80,7 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .salvages = b->damage.salvages, .damage = to_pb(BYTES(b->damage.cause)),
         .damaged_regions = to_pb(BYTES(b->damage.regions)),
         .read_error = to_pb(BYTES(b->damage.read_error)),
-        .has_kept_files = b->damage.has_kept_files,
+        .has_kept_files = b->damage.has_kept_files, .loss_accepted_at = b->damage.accepted_at,
         .changes_waiting_bytes = b->changes.waiting_bytes,
         .changes_limit_bytes = b->changes.limit_bytes,
         .changes_dropped_bytes = b->changes.dropped_bytes,
@@ -143,6 +143,7 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
     pd_codec_cut_text(m->timer_error, b.timers.text, sizeof b.timers.text);
     b.damage.salvages = m->salvages;
     b.damage.has_kept_files = m->has_kept_files;
+    b.damage.accepted_at = m->loss_accepted_at;
     pd_codec_cut_text(m->damage, b.damage.cause, sizeof b.damage.cause);
     pd_codec_cut_text(m->read_error, b.damage.read_error, sizeof b.damage.read_error);
     read_shown(m->damaged_regions, b.damage.regions, sizeof b.damage.regions);

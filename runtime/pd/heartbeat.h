@@ -41,6 +41,7 @@ struct pd_damage {
     char regions[120];    /* ids of the first replicas that are not healed yet; empty: none */
     char read_error[400]; /* while the store is in doubt; else empty */
     bool has_kept_files;  /* storage_has_kept_files() */
+    uint64_t accepted_at; /* region_store_loss_accepted_at() */
 };
 /* As pd_failing_timers_of(). */
 const struct pd_damage *pd_damage_of(const struct pd *pd, uint64_t store);

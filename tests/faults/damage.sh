@@ -100,6 +100,8 @@ case_of 'a metric shows a read error while it lasts'
 node_new "$tmp/alone" "$options" || die 'init has failed'
 node_start || die 'the node did not start'
 fill
+until_does "$f" namespace create app --mode txn
+until_does "$f" kv put -n app a 1
 run 0 "$f" backup create "$tmp/backup"
 node_stop
 node_start || die 'the node did not start'
@@ -125,9 +127,16 @@ run 3 "$f" kv dump -n orders
 run 3 "$f" backup create "$tmp/incomplete"
 
 case_of 'the lost keys come back from a backup, as the manual says'
+until_does "$f" kv put -n app a 2 --stamp
+before=$out
 node_stop
 node_start --accept-loss || die 'the node did not start with --accept-loss'
 until_errs 'no key' "$f" kv get -n orders k01000 # the loss is accepted
+until_does "$f" kv put -n app a 3
+run '1|2|3|4' timeout 60 "$f" watch -n app a --mark "$before" --count 1
+errs 'an accepted loss'
+run 0 "$f" kv put -n app a 4 --stamp
+after=$out
 run 0 "$f" kv cas counter --expect 0 x -o json # no version that a lost key may have had is handed out again
 run 0 test "$(grep -oP '"version": *\K\d+' <<<"$out")" -gt $((10 ** 15))
 until_does "$f" restore "$tmp/backup" --namespace orders --as saved
@@ -136,6 +145,8 @@ run 0 "$f" kv load -n orders "$tmp/lost"
 node_kill
 node_start || die 'the repaired node did not start'
 until_does has_all_rows
+until_does "$f" kv put -n app a 5
+run 0 timeout 60 "$f" watch -n app a --mark "$after" --count 1 # the old files void no later marks
 until_does "$f" region check
 run 0 ls "$tmp"/alone/data/db/kept-*/*.sst
 run 0 "$f" kv cas other --expect 0 x -o json

@@ -78,6 +78,7 @@ static void describe_damage(const struct node *n, struct pd_damage *ret)
         snprintf(ret->read_error, sizeof ret->read_error, "%.*s", (int)sizeof ret->read_error - 1,
                  doubt.msg);
     ret->has_kept_files = storage_has_kept_files(n->store);
+    ret->accepted_at = region_store_loss_accepted_at(n->regions);
     ret->salvages = storage_salvages(n->store, &cause);
     snprintf(ret->cause, sizeof ret->cause, "%.*s", (int)strcspn(cause, "\n"), cause);
     for (size_t i = 0; i < named; i++)

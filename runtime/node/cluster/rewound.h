@@ -31,9 +31,24 @@ static inline struct node_rewound node_rewound(const struct node *n, uint32_t ns
                                   (uint32_t)u64_max(restore.leap, recovery.leap), is_pending };
 }
 
-/* Returns the latest stamp that node_rewound() has for any region of the namespace. */
+/* The same for the marks of watches, which an accepted loss voids too. Versions have their own rule for that. */
+static inline struct node_rewound node_rewound_marks(const struct node *n, uint32_t ns,
+                                                     uint64_t version)
+{
+    const struct pd_rewinds *all = &node_pd_client_metadata(n->pd_client)->rewinds;
+    struct node_rewound rewound = node_rewound(n, ns, version);
+    uint64_t noted = pd_rewinds_find(all, PD_REWIND_ACCEPTED).stamp;
+    rewound.stamp = u64_max(rewound.stamp, noted);
+    rewound.is_pending |= region_store_loss_accepted_at(n->regions) > noted &&
+                          node_pd_client_version(n->pd_client) >= PD_VERSION_REWINDS;
+    return rewound;
+}
+
+/* Returns the latest stamp that node_rewound_marks() has for any region of the namespace. */
 static inline uint64_t node_rewound_anywhere(const struct node *n, uint32_t ns)
 {
     const struct pd_rewinds *all = &node_pd_client_metadata(n->pd_client)->rewinds;
-    return u64_max(pd_rewinds_find(all, ns).stamp, pd_rewinds_find(all, PD_REWIND_RECOVERY).stamp);
+    return u64_max(pd_rewinds_find(all, ns).stamp,
+                   u64_max(pd_rewinds_find(all, PD_REWIND_RECOVERY).stamp,
+                           pd_rewinds_find(all, PD_REWIND_ACCEPTED).stamp));
 }

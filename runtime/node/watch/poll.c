@@ -71,15 +71,15 @@ static bool refuse_if_too_old(struct watch_poll *p)
 static bool refuse_if_rewound(struct watch_poll *p, const struct region_changes *region)
 {
     struct err e;
-    struct node_rewound rewound = node_rewound(p->owner->node, p->range.ns, region->version);
+    struct node_rewound rewound = node_rewound_marks(p->owner->node, p->range.ns, region->version);
     if (rewound.is_pending) {
-        err_set(
-            &e, ERR_SERVER_IS_BUSY,
-            "the region was recovered, and the PD leader has not confirmed that yet: try again");
+        err_set(&e, ERR_SERVER_IS_BUSY,
+                "the PD leader has not confirmed a recovery or an accepted loss yet: try again");
     } else if (p->mark != 0 && p->mark < rewound.stamp) {
-        err_set(&e, ERR_MARK_TOO_OLD,
-                "the mark is from before a restore or a recovery, which may have undone changes: "
-                "watch from now, and read the keys again");
+        err_set(
+            &e, ERR_MARK_TOO_OLD,
+            "the mark is from before a restore or a recovery, or an accepted loss, which may have "
+            "undone changes: watch from now, and read the keys again");
         p->mark = rewound.stamp;
     } else {
         return false;

@@ -39,7 +39,8 @@ static bool stays_idle(struct watch_poll *p, const struct watch_recent *recent, 
     struct err e;
     if (region_changes_at(w->node->regions, &(struct region_context){ 0 }, p->range.ns,
                           p->range.start, &region, &hint, &e) != ERR_OK ||
-        watch_passes(&p->range, region.end))
+        watch_passes(&p->range, region.end) ||
+        p->mark < region_store_loss_accepted_at(w->node->regions)) /* it must not pass the loss */
         return false;
     uint64_t from = watch_recent_touch(recent, &p->range) ? examined : w->ring.next;
     return watch_poll_ring(p, &region, from, w->limits->watch.woken_bytes) && p->events.len == 0;

@@ -115,6 +115,10 @@ static void note_losses(struct pd *pd, struct pd_store_status *s)
         s->loss_noted_at = s->store.starts;
         note(pd, PD_REWIND_LOSS, /* used */ 0);
     }
+    if (s != NULL && s->damage.accepted_at > pd_rewinds_find(all, PD_REWIND_ACCEPTED).stamp) {
+        note(pd, PD_REWIND_ACCEPTED, /* used */ 0);
+        wake_all(pd);
+    }
     if (has_recovered || has_accepted) {
         all->loss = all->version = pd->system.stamp(pd->system.self);
         all->unsaved = true;

@@ -2,7 +2,8 @@
  *
  *   the end of a restore or a promotion --> an entry for each of its namespaces --+
  *   a report of a recovered region -------> the entry PD_REWIND_RECOVERY ---------+--> row !pd|rewinds --> every node
- *   a report of an accepted loss ---------> the entry PD_REWIND_LOSS -------------+
+ *   a report of an accepted loss ---------> the entry PD_REWIND_ACCEPTED ---------+
+ *   a report of its old files ------------> the entry PD_REWIND_LOSS -------------+
  *
  * Nodes refuse earlier marks, and let new versions leap ahead (node/cluster/rewound.h). A leap is a time in seconds,
  * and versions continue from a million times that. No key gets a million versions a second, so that is above all
@@ -12,8 +13,9 @@
 #include "base/buf.h"
 
 /* In place of the id of a namespace. A store reports a loss for as long as it keeps the old files, and not which keys
- * it has given up. So that entry is renewed, holds for all keys, and voids no marks. */
-enum { PD_REWIND_RECOVERY = 0, PD_REWIND_LOSS = INT32_MAX };
+ * it has given up. So that entry is renewed, holds for all keys, and voids no marks. PD_REWIND_ACCEPTED voids all
+ * marks, and is only renewed when keys are given up. */
+enum { PD_REWIND_RECOVERY = 0, PD_REWIND_ACCEPTED = INT32_MAX - 1, PD_REWIND_LOSS = INT32_MAX };
 
 struct pd_rewind {
     uint32_t id, leap;

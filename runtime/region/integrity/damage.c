@@ -3,6 +3,7 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "base/u64.h"
 #include "env/marks.h"
 #include "kept_files.h"
 #include "region_int.h"
@@ -259,6 +260,13 @@ static void accept_loss(struct region *r)
         return;
     storage_accept_loss(r->rs->store, &keys);
     region_damage_check(r);
+    if (r->damage == NULL)
+        r->rs->loss_accepted_at = u64_max(region_hlc(r->rs), r->applied_hlc) + 1;
+}
+
+uint64_t region_store_loss_accepted_at(const struct region_store *rs)
+{
+    return rs->loss_accepted_at;
 }
 
 static void lead(struct region *r)
