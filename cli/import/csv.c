@@ -1,6 +1,6 @@
 /* Tables, parsed by libcsv.
  *
- *      Prices 2024;;          rows above the header are left out
+ *      Prices 2024;;          rows above the header are left out, unless they could be data
  *      Key;Note;Value         the header: the first row that has both names, with some separator
  *      a;;"1;5"               data
  *      ;;                     empty rows are left out
@@ -19,7 +19,7 @@
 #include "base/utf8.h"
 #include "base/value.h"
 
-enum { TITLE_ROWS_MAX = 100, COLUMNS_MAX = 16384, SHOWN_BYTES = 80 };
+enum { TITLE_ROWS_MAX = 100, COLUMNS_MAX = 16384, SHOWN_BYTES = 80, TITLE_BYTES = 64 << 10 };
 
 struct cells {
     struct buf *items;
@@ -34,6 +34,7 @@ struct import_csv {
         bool in_quotes;
         struct buf likely; /* the first of the rows with the most filled cells, for the error */
         size_t likely_cells;
+        struct buf titles[TITLE_ROWS_MAX + 1]; /* the beginnings of the rows, by their numbers */
     } search;
     size_t columns; /* 0: the header is not found yet */
     size_t key_column, value_column;
@@ -323,6 +324,31 @@ static void fail_without_header(struct import_csv *c)
                     : "name the columns with --key and --value (or --record), or give --no-header");
 }
 
+/* Fails if a row above the header has a key and a value, as when the first of two joined files had no header. */
+static void refuse_data_above(struct import_csv *c)
+{
+    for (size_t n = 0; n <= TITLE_ROWS_MAX; n++) {
+        if (c->search.titles[n].len == 0 || n <= c->im->options.skip)
+            continue;
+        struct cells cells =
+            split(buf_bytes(&c->search.titles[n]), (char)csv_get_delim(&c->parser));
+        bool has_key = false, has_value = false;
+        for (size_t i = 0; i < cells.count; i++) {
+            bool is_filled = import_trim(buf_bytes(&cells.items[i])).len > 0;
+            has_key |= is_filled && i == c->key_column;
+            has_value |=
+                is_filled && (c->im->options.record ? i != c->key_column : i == c->value_column);
+        }
+        cells_free(&cells);
+        if (has_key && has_value)
+            import_fail(c->im, BAD_FILE,
+                        "row %zu looks like data, but row %" PRIu64
+                        " is the header: move that to the top; "
+                        "or, if the rows above it are titles, give --skip %" PRIu64,
+                        n, c->im->number, c->im->number - 1);
+    }
+}
+
 /* Looks at c->search.row, which is complete. Its line end is still to be read. */
 static void try_row(struct import_csv *c)
 {
@@ -339,11 +365,15 @@ static void try_row(struct import_csv *c)
     bool has_title = c->search.likely_cells > 0;
     for (const char *s = given[0] != '\0' ? given : ",;\t|"; *s != '\0'; s++)
         try_separator(c, row, *s);
+    if (c->columns != 0)
+        refuse_data_above(c);
+    else if (im->number <= TITLE_ROWS_MAX)
+        must_append(&c->search.titles[im->number], utf8_cut(row, TITLE_BYTES));
     if (c->columns == 0 && (im->options.no_header || im->number > TITLE_ROWS_MAX))
         fail_without_header(c);
     else if (im->options.no_header)
         read_data(c, row);
-    else if (c->columns != 0 && has_title)
+    else if (c->columns != 0 && has_title && !import_failed(im))
         import_note(im, NOTE_TITLE, "row %" PRIu64 " is the header; the rows above it are left out",
                     im->number);
 }
@@ -406,6 +436,8 @@ void import_csv_free(struct import_csv *c)
     buf_free(&c->signs[1]);
     buf_free(&c->search.row);
     buf_free(&c->search.likely);
+    for (size_t n = 0; n <= TITLE_ROWS_MAX; n++)
+        buf_free(&c->search.titles[n]);
     buf_free(&c->row.key);
     buf_free(&c->row.value);
     free(c);

@@ -137,6 +137,15 @@ TEST(import_reads_tables_as_spreadsheets_save_them)
     READS("key,value\nazE=,djE=\n", "2:k1=v1|", .base64 = true);
 }
 
+TEST(import_takes_no_data_for_a_title)
+{
+    READS("a,1\nkey,value\nb,2\n", "!0 row 1 looks like data, but row 2 is the header");
+    READS("Users\n7;;x\nid;a;b\n", "!0 row 2 looks like data", .key = "id", .record = true);
+    READS("a,1\nkey,value\nb,2\n", "(row 2 is the)3:b=2|", .skip = 1);
+    READS("Prices, 2024\nkey;value\nb;2\n", "(row 2 is the)3:b=2|");
+    READS("Date:,today,\nkey,note,value\nb,,2\n", "(row 2 is the)3:b=2|");
+}
+
 TEST(import_reads_json_lines)
 {
     READS("{\"id\":1,\"value\":\"a\"}\r\n\r\n {\"id\":\"b\",\"value\":[ ]}", "1:1=a|3:b=[ ]|",
