@@ -5,6 +5,7 @@
 #include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "base/must.h"
 #include "base/nearest.h"
@@ -139,6 +140,19 @@ static void set(struct overrides *o, const struct option *x, enum source source,
     free(text);
 }
 
+/* Returns the variable of the only option that has this name in its group: CLUSTER_JOIN for JOIN. NULL: there is none. */
+static const char *find_without_group(const struct overrides *o, const char *word)
+{
+    const char *found = NULL;
+    size_t count = 0;
+    for (size_t i = 0; i < o->count; i++) {
+        const char *dot = strrchr(o->options[i].path, '.');
+        if (dot != NULL && strcasecmp(dot + 1, word) == 0 && count++ == 0)
+            found = o->options[i].names[VARIABLE];
+    }
+    return count == 1 ? found : NULL;
+}
+
 /* Sets the option that `name` stands for. `text` NULL: a flag without a value. Adds a line to `faults` if it cannot,
  * or to `unknown` if the name is too far from any option's to be a typing error. */
 static void apply(struct overrides *o, enum source source, struct bytes name, const char *text,
@@ -158,10 +172,12 @@ static void apply(struct overrides *o, enum source source, struct bytes name, co
             must_printf(faults, "--%s: a value is missing\n", word);
         return;
     }
-    const char *meant = nearest(word, known, o->count);
+    const char *grouped = source == VARIABLE ? find_without_group(o, word) : NULL;
+    const char *meant = grouped != NULL ? grouped : nearest(word, known, o->count);
     quoted_format(shown, sizeof shown, "\"%s%s\"", prefixes[source], word);
     if (meant != NULL)
-        must_printf(nearest_distance(word, meant) <= TYPING_ERRORS_MAX ? faults : unknown,
+        must_printf(grouped != NULL || nearest_distance(word, meant) <= TYPING_ERRORS_MAX ? faults
+                                                                                          : unknown,
                     "%s is no option; did you mean %s%s?\n", shown, prefixes[source], meant);
     else
         must_printf(unknown, "%s is no option; flotilla config options lists them\n", shown);

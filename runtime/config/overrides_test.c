@@ -139,6 +139,9 @@ TEST(config_overrides_refuse_a_misspelt_variable)
     struct loaded l = LOAD("return {}", VARIABLES("FLOTILLA_ROEL=gateway"));
     CHECK_EQ(l.rc, ERR_INVALID_ARGUMENT);
     CHECK_STR(l.report, "\"FLOTILLA_ROEL\" is no option; did you mean FLOTILLA_ROLE?\n");
+    l = LOAD("return {}", VARIABLES("FLOTILLA_LABELS=zone=eu"));
+    CHECK_EQ(l.rc, ERR_INVALID_ARGUMENT);
+    CHECK_CONTAINS(l.report, "did you mean FLOTILLA_CLUSTER_LABELS?");
     l = LOAD("return {}", VARIABLES("FLOTILLA_HOME=/opt", "FLOTILLA_CLUSTER=blue"));
     CHECK_EQ(l.rc, ERR_OK);
 }
