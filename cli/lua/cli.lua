@@ -92,8 +92,9 @@ function cli.call(verb, arguments) return primitive('call', { verb = verb, argum
 function cli.ask(verb, arguments) return host.call('call', { verb = verb, arguments = arguments, is_quiet = true }).value end
 
 function cli.lacks(verb, argument)
-  local all = cli.ask 'help'
-  for _, row in ipairs(all or {}) do
+  local all = host.call('call', { verb = 'help', is_quiet = true })
+  if all.code ~= cli.OK then return all.code == cli.NO end -- a refusal: none of its verbs works
+  for _, row in ipairs(all.value) do
     if row.verb == verb then
       local described = argument and cli.ask('help', { verb = verb })
       for _, it in ipairs(described and described.arguments or {}) do
@@ -102,7 +103,7 @@ function cli.lacks(verb, argument)
       return described ~= nil
     end
   end
-  return all ~= nil
+  return true
 end
 
 function cli.named(words)

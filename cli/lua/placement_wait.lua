@@ -43,7 +43,9 @@ function wait.for_empty_scopes(number, known)
   local rules ---@type table[]?
   while true do
     rules = cli.ask 'policy.rules' -- not in force while another store becomes the PD leader
-    if not rules and cli.lacks 'policy.rules' then return end
+    if not rules and cli.lacks 'policy.rules' then
+      return cli.warn 'this policy has no working verb policy.rules, so it is unknown whether its hard rules hold yet'
+    end
     local count, name = count_empty(rules or {}, number, known)
     local is_unknown = not rules or rules[1] and rules[#rules].name == '(other rules)'
     if count == 0 and (not is_unknown or rules and fewest == math.huge and polls >= FIRST_POLLS) then break end
