@@ -85,6 +85,8 @@ static const struct cli_option options[] = {
       "give a hash or assertion namespace this many buckets, and slots, with --namespace" },
     { "without-users", 0, NULL,
       "leave out the users and revocations, so that the rows lack their protection" },
+    { "without-idempotency-keys", 0, NULL,
+      "go on although the cluster lacks those of the backup, so that a repeated HTTP write is done again" },
     { "ignore-rules", 0, NULL,
       "leave out the policy, and write rows also to stores that a hard rule forbids" },
     { "users", 0, NULL, "restore only the users and revocations, into a cluster without others" },

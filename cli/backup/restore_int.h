@@ -32,6 +32,10 @@ struct target {
     bool gets_no_rows;
     bool has_records;     /* of Idempotency-Keys, which lose their results (node/record.h) */
     bool warns_of_timers; /* it is not paused, and the user was not warned yet */
+    struct {
+        struct buf key;
+        uint64_t expires; /* 0: there is none */
+    } last_record;        /* of those that are left out, the one that expires last */
 };
 
 struct restore;

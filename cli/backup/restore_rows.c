@@ -291,9 +291,22 @@ void restore_write_row(struct restore *r, struct target *t, const struct backup_
         send_filling_batch(r);
 }
 
+static void note_left_out(struct target *t, const struct backup_row *row)
+{
+    struct txn_row record;
+    if (row->kind != BACKUP_VERSIONED || !txn_row_decode(row->version, row->value, &record) ||
+        !record.live || record.expires <= t->last_record.expires)
+        return;
+    t->last_record.expires = record.expires;
+    buf_clear(&t->last_record.key);
+    must_append(&t->last_record.key, row->key);
+}
+
 void restore_take_row(struct restore *r, const struct backup_row *row)
 {
     struct target *t = target_of(r, row->ns);
+    if (t != NULL && t->gets_no_rows && t->has_records)
+        note_left_out(t, row);
     if (t == NULL || t->gets_no_rows)
         return;
     struct backup_row written = *row;

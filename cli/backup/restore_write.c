@@ -8,6 +8,7 @@
 
 #include "backup/change.h"
 #include "backup_moment.h"
+#include "base/hlc.h"
 #include "base/late_slots.h"
 #include "base/must.h"
 #include "restore_int.h"
@@ -72,8 +73,10 @@ static int restore_end(struct restore *r)
         buf_free(&r->batches[i].key);
     }
     buf_free(&r->row);
-    for (size_t i = 0; i < r->target_count; i++)
+    for (size_t i = 0; i < r->target_count; i++) {
         script_shard_close(r->targets[i].function);
+        buf_free(&r->targets[i].last_record.key);
+    }
     free(r->targets);
     free(r->sources);
     free(r);
@@ -104,6 +107,13 @@ int restore_write_backup(struct cli *cli, struct backup_chain *chain, const stru
     struct value *deleted = value_set_list(ret, "stay_deleted");
     for (size_t i = 0; i < r->target_count; i++)
         value_put_number(value_add(deleted), (double)r->targets[i].stay_deleted);
+    struct value *records = value_set_list(ret, "last_records");
+    for (size_t i = 0; i < r->target_count; i++) {
+        struct value *record = value_add_map(records);
+        value_put_bytes(value_set(record, "key"), buf_bytes(&r->targets[i].last_record.key));
+        value_set_number(record, "expires_ms",
+                         (double)hlc_physical(r->targets[i].last_record.expires));
+    }
     return restore_end(r);
 }
 

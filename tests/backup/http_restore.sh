@@ -43,4 +43,17 @@ until_says '"sum":"1"' adds third
 run 0 "$f" namespace list
 [[ $out != *restoring* ]] || failed "a temporary namespace is left: $out"
 
+case_of 'a cluster with other keys than those of the backup is refused'
+cluster_kill_all
+mkdir "$tmp/other"
+cluster_run "$tmp/other" 1 "$common"
+until_does "$f" namespace create shop --mode txn
+until_says '"sum":"1"' adds other
+run 0 "$f" namespace drop shop --yes
+run 1 "$f" restore "$tmp/backup"
+errs 'lacks the Idempotency-Keys of the backup'
+run 0 "$f" restore "$tmp/backup" --without-idempotency-keys
+run 0 "$f" kv get -n shop n
+is 1
+
 finish

@@ -8,6 +8,7 @@
 -- 4. An interrupted restore that is run again continues. A row that is written twice changes nothing.
 
 local cli = require 'cli'
+local client = require 'client'
 local lock = require 'restore.lock'
 local marks = require 'restore.mark'
 local native = require 'repository.native'
@@ -210,6 +211,7 @@ end
 ---@field rows integer
 ---@field ms number
 ---@field stay_deleted integer[]   for each target: the keys of the backup that were deleted in this cluster
+---@field last_records { key: string, expires_ms: number }[]  for each target: the newest record of an Idempotency-Key that it left out
 
 ---@param r restore.Run
 ---@return restore.Written
@@ -247,6 +249,24 @@ local function replace_incomplete(r, written)
     end
   end
   if is_incomplete then error { code = cli.NO } end
+end
+
+--- Fails if a repeated HTTP write would be done again. A cluster that has the newest key of the backup has the earlier ones too.
+---@param r restore.Run
+---@param written restore.Written
+local function check_idempotency_keys(r, written)
+  if r.given['without-idempotency-keys'] or r.is_all_written then return end
+  for i, target in ipairs(r.targets) do
+    local last = written.last_records[i]
+    if target.name == 'http-idempotency' and last.key ~= '' and not client.check(client.open(target.name):get(last.key)) then
+      read_clock(r)
+      if last.expires_ms > stamps.ms_of(r.last_number) then
+        cli.fail(cli.NO, 'this cluster has its own "%s", and lacks the Idempotency-Keys of the backup, so an HTTP write that is repeated '
+          .. 'before %s would be done again. Restore into a new cluster; or, if no client will repeat one, add --without-idempotency-keys',
+          target.name, cli.time(last.expires_ms))
+      end
+    end
+  end
 end
 
 --- Gives the namespaces their names. A new one loses its mark before that, and "default" at the very end.
@@ -291,6 +311,7 @@ local function change_cluster(r, plan)
   for _, target in ipairs(r.targets) do restore_app(r, target) end
   local written = write_rows(r)
   replace_incomplete(r, written)
+  check_idempotency_keys(r, written)
   finish(r)
   return written
 end

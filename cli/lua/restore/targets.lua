@@ -147,8 +147,7 @@ end
 function targets.check_fill(target, is_continued, is_whole, version)
   target.gets_no_rows = is_whole and records.OF_HTTP[target.name] -- nodes make these, also right after they were dropped
   if target.gets_no_rows then
-    return cli.warn('the namespace "%s" exists, and keeps its own rows: an HTTP write from before the backup is done again if it is '
-      .. 'repeated', target.name)
+    return cli.warn('the namespace "%s" exists, and keeps its own rows', target.name)
   end
   local obstacle = find_obstacle(target, is_continued)
   if not obstacle and version >= FILL_VERSION then return end
