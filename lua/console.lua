@@ -102,6 +102,38 @@ local function by_name(verb, ...)
   return named
 end
 
+---Returns the files of an app that may declare tables, in one text; nil if it has no tables.
+---@param files any
+---@return string?
+local function table_sources(files)
+  local texts, has_tables = {}, false
+  for _, file in ipairs(type(files) == 'table' and files or {}) do
+    local name = type(file) == 'table' and tostring(file.name) or ''
+    has_tables = has_tables or name == 'tables.lua'
+    if name ~= '' and not name:find '^procedures/' then texts[#texts + 1] = name .. '\0' .. tostring(file.text) end
+  end
+  table.sort(texts)
+  return has_tables and table.concat(texts, '\0') or nil
+end
+
+---Runs a verb. A revision that may change tables is refused: only the program can check that the stored rows fit it.
+---@param name string
+---@param given table
+---@param host ConsoleHost
+local function call_verb(name, given, host)
+  if (name == 'app.push' or name == 'app.rollback') and type(given) == 'table' and given.namespace then
+    local function revision(number) return admin.call('app.revision', { namespace = given.namespace, revision = number }, host) end
+    local old = revision()
+    local to = tonumber(given.to or old.back) or 0
+    local new = table_sources(name == 'app.push' and given.files or name == 'app.rollback' and to > 0 and revision(to).files)
+    if new and new ~= table_sources(old.files) then
+      error(('nothing was changed: the console cannot check that the rows fit the tables of that revision: use flotilla %s -n %s')
+        :format(name == 'app.push' and 'app push DIR' or 'app rollback --to ' .. to, given.namespace), 0)
+    end
+  end
+  return admin.call(name, given, host)
+end
+
 -- Returns a tree of functions: admin.namespace.create{...} calls the verb 'namespace.create'. Aliases of verbs have
 -- functions too.
 local function verbs(host)
@@ -113,7 +145,7 @@ local function verbs(host)
       branch[path[i]] = branch[path[i]] or {}
       branch = branch[path[i]]
     end
-    branch[path[#path]] = function(...) return admin.call(name, by_name(verb, ...), host) end
+    branch[path[#path]] = function(...) return call_verb(name, by_name(verb, ...), host) end
   end
   for _, verb in ipairs(admin.verbs) do
     add(verb.name, verb)
@@ -157,7 +189,7 @@ function console.globals(node)
     help = help.show,
     -- for statements that lib/console/typed.lua has rewritten, and for those of cli/lua/console_try.lua
     _console = { typed = tries.typed, tried_file = tries.tried_file,
-      call = function(verb, given) return admin.call(verb, given, host) end },
+      call = function(verb, given) return call_verb(verb, given, host) end },
   }
   for _, globals in ipairs { _G, shipped } do
     for name, value in pairs(globals) do builtins[name] = value end
