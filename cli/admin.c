@@ -1,5 +1,7 @@
 #include "admin.h"
 
+#include <string.h>
+
 struct value *admin_ask(struct cli *cli, const char *verb, const struct value *arguments,
                         struct flotilla_error *error)
 {
@@ -21,6 +23,28 @@ struct value *admin_ask(struct cli *cli, const char *verb, const struct value *a
     }
     buf_free(&json);
     return result;
+}
+
+bool admin_failed_with(const struct flotilla_error *error, int code)
+{
+    const char *name = flotilla_code_name(code);
+    size_t len = strlen(name);
+    return error->code == code ||
+           (error->code == FLOTILLA_INVALID_ARGUMENT && strncmp(error->message, name, len) == 0 &&
+            error->message[len] == ':');
+}
+
+bool admin_is_temporary(struct flotilla_error *error)
+{
+    static const int codes[] = { FLOTILLA_UNAVAILABLE, FLOTILLA_SERVER_IS_BUSY, FLOTILLA_NOT_LEADER,
+                                 FLOTILLA_DEADLINE_EXCEEDED, FLOTILLA_UNDETERMINED };
+    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
+        if (!admin_failed_with(error, codes[i]))
+            continue;
+        error->code = codes[i];
+        return true;
+    }
+    return false;
 }
 
 int admin_call(struct cli *cli, const char *verb, const struct value *arguments, struct value **ret)

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "admin.h"
 #include "base/mode.h"
 #include "base/must.h"
 #include "progress.h"
@@ -17,28 +18,6 @@ enum {
 
 /* ---- Reading users and scripts from the cluster ---- */
 
-/* Returns true if an admin command has failed with a transient error, such as UNAVAILABLE while the PD leader changes.
- *
- * If the error occurs inside the command's Lua script, it arrives wrapped: the code is INVALID_ARGUMENT, and the
- * message begins with the real code ("UNAVAILABLE: ..."). This function unwraps it by setting error->code to the real
- * code. */
-static bool is_temporary(struct flotilla_error *error)
-{
-    static const int codes[] = { FLOTILLA_UNAVAILABLE, FLOTILLA_SERVER_IS_BUSY, FLOTILLA_NOT_LEADER,
-                                 FLOTILLA_DEADLINE_EXCEEDED, FLOTILLA_UNDETERMINED };
-    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
-        const char *name = flotilla_code_name(codes[i]);
-        size_t len = strlen(name);
-        bool is_wrapped = error->code == FLOTILLA_INVALID_ARGUMENT &&
-                          strncmp(error->message, name, len) == 0 && error->message[len] == ':';
-        if (error->code != codes[i] && !is_wrapped)
-            continue;
-        error->code = codes[i];
-        return true;
-    }
-    return false;
-}
-
 /* Runs an admin command that changes nothing. `*text`: its result, which the caller frees. Repeats the command after
  * temporary errors, for RETRY_MS at most. Returns a code of libflotilla. */
 static int run_with_retries(const struct cli *cli, const char *verb, const char *arguments,
@@ -47,7 +26,7 @@ static int run_with_retries(const struct cli *cli, const char *verb, const char 
     const struct timespec pause = { .tv_nsec = PAUSE_MS * 1000000L };
     uint64_t began = progress_now();
     while (flotilla_admin(cli->db, verb, arguments, text, error) != FLOTILLA_OK) {
-        if (!is_temporary(error) || progress_now() - began >= RETRY_MS)
+        if (!admin_is_temporary(error) || progress_now() - began >= RETRY_MS)
             return error->code;
         nanosleep(&pause, NULL);
     }

@@ -27,8 +27,7 @@ static struct bytes table_of(struct bytes key)
     return bytes_from(key.data + start + 1, end - start - 1);
 }
 
-/* Returns the rest of a map from the value of a field on; empty: it has no such field. */
-static struct bytes find_field(struct bytes in, const char *field)
+struct bytes indexed_find_field(struct bytes in, const char *field)
 {
     struct msgpack_token map, name;
     if (!msgpack_next(&in, &map) || map.kind != MSGPACK_MAP)
@@ -46,7 +45,7 @@ static struct bytes find_field(struct bytes in, const char *field)
 static bool has_indexes(struct bytes state)
 {
     struct msgpack_token indexes;
-    struct bytes field = find_field(state, "indexes");
+    struct bytes field = indexed_find_field(state, "indexes");
     return !msgpack_next(&field, &indexes) ||
            (indexes.kind != MSGPACK_MAP && indexes.kind != MSGPACK_LIST) || indexes.count > 0;
 }
@@ -59,7 +58,7 @@ bool indexed_mark_loaded(struct bytes key, struct bytes value, struct buf *out)
     if (!is_state(key) || !has_indexes(value) || !msgpack_next(&pairs, &map) ||
         map.kind != MSGPACK_MAP)
         return false;
-    bool is_marked = find_field(value, "is_loaded").len > 0;
+    bool is_marked = indexed_find_field(value, "is_loaded").len > 0;
     msgpack_put_map(&w, (size_t)map.count + !is_marked);
     msgpack_put_raw(&w, pairs);
     if (!is_marked) {

@@ -34,3 +34,6 @@ int indexed_guard_range(struct cli *cli, const struct flotilla_range *range);
 /* If the row is the state of a table with indexes, appends it to `out` with `is_loaded` set, and returns true. The
  * indexes are then built again, because the rows and entries of a dump may be of different moments. */
 bool indexed_mark_loaded(struct bytes key, struct bytes value, struct buf *out);
+
+/* Returns the rest of a MessagePack map from the value of a field on; empty: it has no such field. */
+struct bytes indexed_find_field(struct bytes in, const char *field);

@@ -2,19 +2,23 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
+#include <time.h>
 
 #include "admin.h"
 #include "at.h"
 #include "base/hlc.h"
 #include "base/keys.h"
+#include "base/msgpack.h"
 #include "base/must.h"
 #include "client/call.h"
 #include "flotilla/snapshot.h"
+#include "indexed.h"
 #include "jsonl.h"
 #include "kv_range.h"
 #include "progress.h"
 
 enum { FLUSH_BYTES = 64 << 10, LEASE_HOPS_MAX = 1000 };
+enum { RETRY_MS = 10000, PAUSE_MS = 100 }; /* for a page of timers, unless --timeout is given */
 
 _Static_assert((int)FLUSH_BYTES <= (int)JSONL_FIRST_BYTES,
                "a load sees the lines of the first flush");
@@ -131,22 +135,40 @@ static bool forgive(struct dump *d, int code)
     return is_it;
 }
 
-/* Returns true if a page of the verb app.timers or app.jobs has one that runs a procedure of the app. */
-static bool has_pending(const struct value *page, bool of_jobs)
+static void refuse_pending(struct dump *d, const char *what)
 {
-    const struct value *list = value_get(page, of_jobs ? "jobs" : "timers");
-    for (size_t i = 0; list != NULL && list->kind == VALUE_LIST && i < list->count; i++) {
-        const struct value *item = &list->items[i];
-        if (!bytes_starts_with(value_get_bytes(item, of_jobs ? "each" : "procedure", BYTES("")),
-                               BYTES(".")) &&
-            !bytes_equal(value_get_bytes(item, "state", BYTES("")), BYTES("done")))
-            return true;
-    }
-    return false;
+    d->code =
+        cli_fail(d->cli, CLI_FAILED,
+                 "the app has %s, which a dump cannot hold: see flotilla app timers -n %s\n"
+                 "copy them with flotilla backup create, or dump only the keys with --no-timers",
+                 what, d->cli->namespace_name);
 }
 
-/* Fails if the range has timers, or the namespace has jobs. Both would not run in a copy. */
-static void refuse_timers(struct dump *d, bool of_jobs)
+/* Returns true for a procedure of the app. Those that are built in begin with a dot. */
+static bool is_of_app(struct bytes procedure)
+{
+    return !bytes_starts_with(procedure, BYTES("."));
+}
+
+/* Returns a page of the verb app.timers; NULL after an error. The library repeats no verb by itself. */
+static struct value *list_timers(struct dump *d, const struct value *arguments,
+                                 struct flotilla_error *error)
+{
+    uint64_t failed_at = 0, limit_ms = d->cli->timeout_ms != 0 ? d->cli->timeout_ms : RETRY_MS;
+    for (;;) {
+        error->code = FLOTILLA_OK;
+        struct value *page = admin_ask(d->cli, "app.timers", arguments, error);
+        failed_at = failed_at != 0 ? failed_at : progress_now();
+        if (page != NULL || !admin_is_temporary(error) || !goes_on(d) ||
+            progress_now() - failed_at >= limit_ms)
+            return page;
+        nanosleep(&(struct timespec){ .tv_nsec = PAUSE_MS * 1000000L }, NULL);
+    }
+}
+
+/* Fails if the range has timers, which would not run in a copy, or if that stays unknown. A user who may not see timers
+ * gets all that they may read. */
+static void refuse_timers(struct dump *d)
 {
     struct value arguments = { 0 }, *page = NULL;
     struct flotilla_error error = { 0 };
@@ -158,23 +180,50 @@ static void refuse_timers(struct dump *d, bool of_jobs)
     if (d->range->end.len > 0)
         value_put_bytes(value_set(&arguments, "to"),
                         bytes_from(d->range->end.data, d->range->end.len));
-    for (bool has_more = true; has_more && goes_on(d); value_free(page)) {
-        page = admin_ask(d->cli, of_jobs ? "app.jobs" : "app.timers", &arguments, &error);
-        const struct value *next = page != NULL ? value_get(page, "next") : NULL;
+    for (bool has_more = true;
+         has_more && goes_on(d) && (page = list_timers(d, &arguments, &error)) != NULL;
+         value_free(page)) {
+        const struct value *next = value_get(page, "next"), *list = value_get(page, "timers");
         if ((has_more = next != NULL && next->kind == VALUE_BYTES))
             value_put_copy(value_set(&arguments, "from"), next);
-        if (page != NULL && has_pending(page, of_jobs))
-            d->code = cli_fail(
-                d->cli, CLI_FAILED,
-                "the app has %s, which a dump cannot hold: see flotilla app timers -n %s\n"
-                "copy them with flotilla backup create, or dump only the keys with --no-timers",
-                of_jobs ? "unfinished jobs" : "timers", d->cli->namespace_name);
+        for (size_t i = 0; list != NULL && list->kind == VALUE_LIST && i < list->count; i++)
+            if (goes_on(d) && is_of_app(value_get_bytes(&list->items[i], "procedure", BYTES(""))))
+                refuse_pending(d, "timers");
     }
-    if (error.code != FLOTILLA_OK && !of_jobs)
+    if (admin_failed_with(&error, FLOTILLA_PERMISSION_DENIED))
         cli_warn(d->cli,
-                 "if an app has timers here, the dump lacks them; they cannot be listed: %s",
+                 "if an app has timers here, the dump lacks them; you may not list them: %s",
                  error.message);
+    else if (error.code != FLOTILLA_OK && goes_on(d))
+        d->code = cli_fail(d->cli, CLI_FAILED,
+                           "an app may have timers here, which a dump cannot hold, and they cannot "
+                           "be listed: %s\ntry again, or dump only the keys with --no-timers",
+                           error.message);
     value_put_nil(&arguments);
+}
+
+static struct bytes text_field(struct flotilla_bytes record, const char *name)
+{
+    struct msgpack_token text;
+    struct bytes field = indexed_find_field(bytes_from(record.data, record.len), name);
+    return msgpack_next(&field, &text) && text.kind == MSGPACK_STR ? text.bytes : BYTES(".");
+}
+
+/* Fails if the namespace has unfinished jobs. Their records (lua/app/jobs/record.lua) are keys, so whoever can dump the
+ * namespace can read them. */
+static void refuse_jobs(struct dump *d)
+{
+    static const char prefix[] = "\xB0.jobs\x00\x01";
+    struct flotilla_range range = { 0 };
+    struct flotilla_item row;
+    uint8_t end[FLOTILLA_KEY_MAX];
+    (void)flotilla_range_prefix(&range, flotilla_bytes(prefix, sizeof prefix - 1), end);
+    struct flotilla_scan *scan = scan_items(d, &range);
+    while (goes_on(d) && flotilla_scan_next_item(scan, &row, &d->error))
+        if (is_of_app(text_field(row.value, "each")) &&
+            !bytes_equal(text_field(row.value, "state"), BYTES("done")))
+            refuse_pending(d, "unfinished jobs");
+    flotilla_scan_close(scan);
 }
 
 static void dump_key_spaces(struct dump *d)
@@ -186,9 +235,9 @@ static void dump_key_spaces(struct dump *d)
         return;
     if (!has_two) {
         if (cli_given(cli, "no-timers") == NULL) {
-            refuse_timers(d, /* of_jobs */ false);
-            if (d->range->start.len + d->range->end.len == 0)
-                refuse_timers(d, /* of_jobs */ true);
+            refuse_timers(d);
+            if (goes_on(d) && d->range->start.len + d->range->end.len == 0)
+                refuse_jobs(d);
         }
         if (goes_on(d) && d->snapshot == 0 && cli_given(cli, "no-snapshot") == NULL) {
             (void)flotilla_snapshot(cli->db, cli->ns, 0, 0, &d->snapshot, &d->error);

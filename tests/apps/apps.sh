@@ -69,6 +69,8 @@ run 0 anna call -n shop sign_up ada ada@example.com --parts --home "('users', 'a
 run 0 anna user grant web read -n shop --parts --prefix "('users', 'ada')"
 until_does web kv get -n shop --parts "('users', 'ada')"
 run 3 web kv get -n shop --parts "('users', 'adam')"
+run 0 web kv dump -n shop --parts --prefix "('users', 'ada')"
+errs 'you may not list them'
 run 0 anna user revoke web read -n shop --parts --prefix "('users', 'ada')"
 run 3 dev call -n shop version
 errs 'flotilla user grant dev call -n shop'

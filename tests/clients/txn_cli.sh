@@ -122,6 +122,9 @@ refused kv delete "('.tables', 'users')"
 refused txn put "('other')" v delete "$row"
 for prefix in "('users')" "('users', 'ada')" "('users.by_email')" "('.tables')"; do refused kv delete --prefix "$prefix"; done
 refused kv delete --from "('u')"
+run 1 "$f" console --eval "use('crm'):put(keys.encode('users', 'eve'), 'v')" && errs 'belongs to the table users'
+run 1 "$f" console --eval "use('crm'):delete(keys.encode('.tables', 'users'))" && errs 'belongs to the table users'
+run 0 "$f" console --eval "use('crm'):delete(keys.encode('notes', 'eve'))"
 run 0 "$f" -n crm txn --parts get "$row" put "('users2', 1)" v
 run 0 "$f" -n crm kv delete --parts --prefix "('users2')"
 run 0 "$f" kv delete -n crm --parts --prefix "('users')" --bypass-indexes
@@ -153,6 +156,23 @@ run 3 "$f" kv dump -n crm
 errs 'the app has timers'
 run 0 "$f" kv dump -n crm --from m
 run 0 "$f" kv dump -n crm --no-timers
+
+case_of 'nor unfinished jobs'
+echo "return function(tx) require('flotilla.jobs').start(tx, 'stuck', { prefix = '', each = 'fail' }) end" >"$tmp/crm/procedures/start.lua"
+echo "return function() error 'no' end" >"$tmp/crm/procedures/fail.lua"
+until_does "$f" app push -n crm-copy "$tmp/crm"
+run 0 "$f" kv dump -n crm-copy
+until_does "$f" call -n crm-copy start
+run 3 "$f" kv dump -n crm-copy
+errs 'the app has unfinished jobs'
+
+case_of 'the console changes no tables, because it cannot check their rows'
+run 0 "$f" console --eval "admin.app.rollback { namespace = 'crm' }"
+sed -i "s/id = 'string'/&, text = 'string?'/" "$tmp/crm/tables.lua"
+until_does "$f" app push -n crm "$tmp/crm"
+run 1 "$f" console --eval "admin.app.rollback { namespace = 'crm' }" && errs 'use flotilla app rollback --to'
+run 1 "$f" console --eval "admin.app.push { namespace = 'crm', files = admin.app.revision('crm', 1).files }"
+errs 'use flotilla app push DIR -n crm'
 
 case_of 'the expiry of a transaction applies to its additions'
 run 0 "$f" -n crm txn add hits 1 --ttl 1h
@@ -306,4 +326,13 @@ errs 'version must be a whole number'
 run 1 lua "db:cas_put('absent', false, 'a')" # it must not write without a condition
 errs 'a check needs version'
 run 0 is_gone absent
+
+case_of 'a dump fails if it cannot learn of timers'
+mkdir -p "$tmp/policy/lib"
+echo "-- flotilla: lib/app_timers.lua
+return { list = function() error('UNAVAILABLE: no leader', 0) end }" >"$tmp/policy/lib/app_timers.lua"
+run 0 "$f" policy push "$tmp/policy" --yes --no-preview
+run 3 "$f" kv dump -n crm-copy --timeout 2000
+errs 'they cannot be listed' && errs 'with --no-timers'
+run 0 "$f" kv dump -n crm-copy --no-timers
 finish
