@@ -140,7 +140,7 @@ static void set(struct overrides *o, const struct option *x, enum source source,
     free(text);
 }
 
-/* Returns the variable of the only option that has this name in its group: CLUSTER_JOIN for JOIN. NULL: there is none. */
+/* Returns the variable of the only option with this name in its group, as CLUSTER_JOIN for JOIN; else NULL. */
 static const char *find_without_group(const struct overrides *o, const char *word)
 {
     const char *found = NULL;
