@@ -699,23 +699,14 @@ static struct net_once_response read_response(const struct http_steps *s, err_t 
     };
 }
 
-/* Returns the first key that has the rules of `key`. */
-static struct bytes start_of_rules(const struct pd_boundaries *b, uint32_t ns, struct bytes key)
-{
-    size_t after = array_search(i, b->count, storage_key_compare(ns, key, b->items[i].from) >= 0);
-    struct bytes from = after > 0 ? b->items[after - 1].from : BYTES("");
-    return storage_key_compare(ns, BYTES(""), from) < 0
-               ? bytes_from(from.data + sizeof ns, from.len - sizeof ns)
-               : BYTES("");
-}
-
 /* The record has the home, and the key of an index entry has values. But any key under its rules can be a home. */
 static void put_home(struct http_steps *s, const struct http_moment *now, struct bytes home)
 {
     struct buf other = { 0 };
-    bool has_other = !may_record(s, now, home) &&
-                     txn_make_stand_in(home, start_of_rules(now->boundaries, s->data->ns, home),
-                                       s->once.seq, &other);
+    bool has_other =
+        !may_record(s, now, home) &&
+        txn_make_stand_in(home, pd_boundaries_start(now->boundaries, s->data->ns, home),
+                          s->once.seq, &other);
     pb_append_item(&s->extra, PB_CALL_REQUEST_KEY, has_other ? buf_bytes(&other) : home);
     buf_free(&other);
 }

@@ -122,6 +122,15 @@ static struct bytes rules_after(const struct pd_boundaries *b, size_t boundaries
     return boundaries > 0 ? b->items[boundaries - 1].rules : BYTES("");
 }
 
+struct bytes pd_boundaries_start(const struct pd_boundaries *b, uint32_t ns, struct bytes key)
+{
+    size_t count = count_boundaries(b, ns, key);
+    struct bytes from = count > 0 ? b->items[count - 1].from : BYTES("");
+    return storage_key_compare(ns, BYTES(""), from) < 0
+               ? bytes_from(from.data + ID_BYTES, from.len - ID_BYTES)
+               : BYTES("");
+}
+
 /* Both lists ascend. */
 static bool has_all(struct bytes rules, struct bytes wanted)
 {

@@ -30,6 +30,8 @@ void pd_boundaries_make(const struct pd_rules *table,
 MUST_USE bool pd_boundaries_read(struct bytes packed, struct pd_boundaries *ret);
 void pd_boundaries_free(struct pd_boundaries *b);
 
+/* Returns the first key of the namespace, or of the last boundary in it up to `key`. It has the rules of `key`. */
+struct bytes pd_boundaries_start(const struct pd_boundaries *b, uint32_t ns, struct bytes key);
 /* Returns true if `place` is under all rules of `key`, so that its stores may have the value of that key. */
 bool pd_boundaries_allow(const struct pd_boundaries *b, uint32_t ns, struct bytes place,
                          struct bytes key);
