@@ -528,10 +528,11 @@ TEST(flotilla_open_error_names_the_cause)
 /* A caller forgets to set the field `size` of the options, or sets it wrongly. The other options must still apply. */
 TEST(flotilla_open_reads_options_without_a_size)
 {
-    struct flotilla *db;
     struct flotilla_error e;
+    struct flotilla *db = (struct flotilla *)&e;
     struct flotilla_options o = { .endpoint = "unix:/nonexistent/socket" };
     CHECK_EQ(flotilla_open(&o, &db, &e), FLOTILLA_UNAVAILABLE);
+    CHECK(db == NULL);
     CHECK_CONTAINS(e.message, "unix:/nonexistent/socket");
     o.size = sizeof &o; /* a typical mistake: the size of a pointer */
     o.lazy = true;

@@ -176,6 +176,7 @@ int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
 {
     struct flotilla_options o = { 0 };
     struct client_environment paths;
+    *ret = NULL;
     if (options != NULL)
         read_options(options, &o);
     o.size = sizeof o;

@@ -226,8 +226,8 @@ struct flotilla_options {
 
 /* Opens a handle and connects to one of the endpoints. If each of them has failed once, returns an error with all
  * reasons. With `lazy`, does not connect yet. Later the handle replaces lost connections by itself. `options` are
- * copied; NULL: the defaults. The caller closes `*ret` with flotilla_close(). A host name is resolved by getaddrinfo(),
- * which blocks. */
+ * copied; NULL: the defaults. The caller closes `*ret` with flotilla_close(); after an error it is NULL. A host name is
+ * resolved by getaddrinfo(), which blocks. */
 FLOTILLA_API int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
                                struct flotilla_error *error);
 /* Closes the handle. Operations without a result end now: with UNDETERMINED if they are writes that were sent, else
