@@ -337,9 +337,11 @@ code=$?
 exec 9>&-
 [ $code = 130 ] || failed "an interrupted load exits with $code: $(cat "$tmp/load.err")"
 done_line=$(sed -n 's/.*kv load --skip \([0-9]*\).*/\1/p' "$tmp/load.err")
-[ "${done_line:-0}" = 2250 ] || failed "an interrupted load does not name the last stored line: $(cat "$tmp/load.err")"
+stored=$("$f" -n cut kv dump | grep -c .) # the signal may come before the load has read the last 250 rows
+[[ ${done_line:-0} = "$stored" && $stored -ge 2000 ]] ||
+    failed "an interrupted load does not name the last stored line, $stored: $(cat "$tmp/load.err")"
 run 0 "$f" -n cut kv load --skip "$done_line" "$tmp/rows.jsonl"
-errs '750 rows in'
+errs "$((3000 - done_line)) rows in"
 run 0 "$f" -n cut kv dump
 cmp -s "$tmp/dump1" "$tmp/out" || failed 'the continued load has lost or changed rows'
 
