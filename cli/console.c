@@ -99,13 +99,7 @@ static enum outcome run_statement(struct console *c, int *code)
     append(&c->statement, bytes_from("", 1)); /* a NUL after the text, which `len` does not count */
     c->statement.len--;
     *c->interrupted = 0;
-    bool escapes = strcmp(c->format, "table") == 0 && text_escapes_rows();
-    int rc = evaluate(c, escapes ? "escaped" : c->format, &output, &error);
-    if (escapes && rc == FLOTILLA_INVALID_ARGUMENT && output.instructions == 0 &&
-        strstr(error.message, "the format must be") != NULL) { /* a node before release 0.7 */
-        flotilla_free(output.text);
-        rc = evaluate(c, c->format, &output, &error);
-    }
+    int rc = evaluate(c, c->format, &output, &error);
     *code = show_output(c, &output);
     *c->interrupted = 0; /* a Ctrl-C during the statement must not end the next one */
     enum outcome outcome = DONE;

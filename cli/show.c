@@ -447,8 +447,7 @@ void show(struct cli *cli, const struct value *v)
 
 void show_fitted(struct cli *cli, struct value *v)
 {
-    struct script_terminal terminal = { text_terminal_width(cli->out), "see -o json",
-                                        text_escapes_rows() };
+    struct script_terminal terminal = { text_terminal_width(cli->out), "see -o json" };
     bool has_rows = v->kind == VALUE_LIST && v->count > 0 && v->items[0].kind == VALUE_MAP;
     struct value chosen = { 0 };
     struct buf b = { 0 };

@@ -135,18 +135,11 @@ static size_t printable_length(struct bytes in, size_t at, int *width)
     return *width >= 0 ? n : 0;
 }
 
-bool text_escapes_rows(void)
-{
-    const char *value = getenv("FLOTILLA_ESCAPE_VALUES");
-    return value != NULL && value[0] != '\0' && strcmp(value, "0") != 0;
-}
-
 static void escape(struct bytes in, size_t max, bool is_key, struct buf *out)
 {
     struct buf json = { 0 };
     size_t len = in.len;
-    bool is_row = !is_key && value_msgpack_is_row(in) && !text_escapes_rows() &&
-                  value_msgpack_map_to_json(in, &json);
+    bool is_row = !is_key && value_msgpack_is_row(in) && value_msgpack_map_to_json(in, &json);
     if (is_row) {
         in = buf_bytes(&json);
         max = max != 0 && max < ROW_BYTES_MIN ? ROW_BYTES_MIN : max;

@@ -41,8 +41,6 @@ bool text_parse_or_read(struct cli *cli, const char *what, const char *argument,
 void text_escape(struct bytes in, size_t max, struct buf *out);
 /* Like text_escape(), but a key never becomes JSON. Different keys give different texts, unless they are cut. */
 void text_escape_key(struct bytes key, size_t max, struct buf *out);
-/* Returns true if $FLOTILLA_ESCAPE_VALUES asks for rows as escaped bytes, and not as JSON. */
-bool text_escapes_rows(void);
 /* Prints a message or report that may contain names from files, scripts and servers. Characters
  * that would control the terminal become \xNN; line ends and tabs stay. */
 void text_print(FILE *out, struct bytes text);

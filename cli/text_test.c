@@ -47,13 +47,6 @@ TEST(text_escape_shows_a_row_as_json)
     buf_free(&shown);
 }
 
-TEST(text_escape_escapes_a_row_on_request)
-{
-    setenv("FLOTILLA_ESCAPE_VALUES", "1", /* overwrite */ 1);
-    CHECK_ESCAPED("\x81\xa1s\x01", 4, 0, "\\x81\\xa1s\\x01");
-    unsetenv("FLOTILLA_ESCAPE_VALUES");
-}
-
 TEST(text_escape_key_tells_a_key_from_its_text)
 {
     static const struct {

@@ -153,9 +153,6 @@ FLOTILLA_NODE_NAMES
 With certificates: servers with other names are refused, as by the option tls.node_names.
 Required if another tool has made the certificates of the nodes.
 .TP
-FLOTILLA_ESCAPE_VALUES
-With 1, tables show a MessagePack map as escaped bytes, and not as JSON.
-.TP
 XDG_STATE_HOME
 Where the console keeps its history (flotilla/history; default: ~/.local/state).
 ]]

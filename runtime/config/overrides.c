@@ -189,7 +189,7 @@ static bool is_foreign(const char *variable)
     static const char *const patterns[] = {
         /* of clients, and of flotilla lock */
         "ENDPOINT=*", "CERTS=*", "USER=*", "PASSWORD=*", "NODE_NAMES=*", "*LIBRARY=*", "LOCK=*",
-        "LOCK_TOKEN=*", "BACKUP_KEY=*", "REPOSITORY_TIMEOUT=*", "ESCAPE_VALUES=*",
+        "LOCK_TOKEN=*", "BACKUP_KEY=*", "REPOSITORY_TIMEOUT=*",
         /* of builds and tests */
         "VERSION=*", "PREFIX=*", "SOURCE=*", "BUILD=*", "SHARED=*", "SANITIZE=*", "COVERAGE=*",
         "STRICT=*", "*_TEST=*",

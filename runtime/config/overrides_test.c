@@ -148,14 +148,13 @@ TEST(config_overrides_refuse_a_misspelt_variable)
 
 TEST(config_overrides_warn_of_unknown_variables_but_not_of_those_of_clients_and_kubernetes)
 {
-    struct loaded l =
-        LOAD("return {}",
-             VARIABLES("FLOTILLA_PORT=tcp://10.0.0.1:7700", "FLOTILLA_PORT_7700_TCP_ADDR=10.0.0.1",
-                       "FLOTILLA_PORT_7700_TCP_PORT=7700", "FLOTILLA_SERVICE_HOST=10.0.0.1",
-                       "FLOTILLA_HTTP_SERVICE_PORT_WEB=80", "FLOTILLA_ENDPOINT=a:1",
-                       "FLOTILLA_BACKUP_KEY=backup.key", "FLOTILLA_REPOSITORY_TIMEOUT=1m",
-                       "FLOTILLA_ESCAPE_VALUES=1", "FLOTILLA_STRICT=1", "FLOTILLA_PASSWORD=x",
-                       "PATH=/bin", "FLOTILLA_PORT=7700"));
+    struct loaded l = LOAD(
+        "return {}",
+        VARIABLES("FLOTILLA_PORT=tcp://10.0.0.1:7700", "FLOTILLA_PORT_7700_TCP_ADDR=10.0.0.1",
+                  "FLOTILLA_PORT_7700_TCP_PORT=7700", "FLOTILLA_SERVICE_HOST=10.0.0.1",
+                  "FLOTILLA_HTTP_SERVICE_PORT_WEB=80", "FLOTILLA_ENDPOINT=a:1",
+                  "FLOTILLA_BACKUP_KEY=backup.key", "FLOTILLA_REPOSITORY_TIMEOUT=1m",
+                  "FLOTILLA_STRICT=1", "FLOTILLA_PASSWORD=x", "PATH=/bin", "FLOTILLA_PORT=7700"));
     CHECK_EQ(l.rc, ERR_OK);
     CHECK(strncmp(l.report, "\"FLOTILLA_PORT\" is no option", 28) == 0);
     CHECK(strchr(l.report, '\n')[1] == '\0');

@@ -209,7 +209,7 @@ static void begin_eval(struct node *n, const struct node_call *call, const PbCon
 {
     struct bytes format = q->format.len > 0 ? from_pb(q->format) : BYTES("table");
     if (!bytes_equal(format, BYTES("table")) && !bytes_equal(format, BYTES("lua")) &&
-        !bytes_equal(format, BYTES("json")) && !bytes_equal(format, BYTES("escaped"))) {
+        !bytes_equal(format, BYTES("json"))) {
         node_call_fail(call, ERR_INVALID_ARGUMENT, "the format must be table, lua or json", 0);
         return;
     }

@@ -160,10 +160,6 @@ run 0 "$f" kv scan -n shop --parts --prefix "('users')"
 says "$row"
 run 0 console "return db:scan { prefix = keys.encode 'users' }"
 says "$row"
-FLOTILLA_ESCAPE_VALUES=1 run 0 "$f" kv scan -n shop --parts --prefix "('users')"
-says '\xa5email'
-FLOTILLA_ESCAPE_VALUES=1 run 0 console "return db:scan { prefix = keys.encode 'users' }"
-says '\xa5email'
 for format in raw json lua; do
     run 0 "$f" kv scan -n shop --parts --prefix "('users')" -o $format
     [[ $out != *'"email'* ]] || failed "-o $format has changed a row: $out"

@@ -27,37 +27,9 @@ static const char *const layouts[] = {
     "id name",
 };
 
-/* ---- Aliases ------------------------------------------------------------------------------- */
-
-static bool is_alias(const struct value *map, size_t i)
-{
-    static const char *const aliases[][2] = { { "heard_ms", "last_heartbeat_ms" },
-                                              { "coming", "incoming" },
-                                              { "going", "outgoing" },
-                                              { "wish", "desired_state" } };
-    for (size_t k = 0; k < sizeof aliases / sizeof *aliases; k++)
-        if (bytes_equal(buf_bytes(&map->keys[i]), BYTES(aliases[k][0])))
-            return value_get(map, aliases[k][1]) != NULL;
-    return false;
-}
-
 static bool is_container(const struct value *v)
 {
     return v->kind == VALUE_LIST || v->kind == VALUE_MAP;
-}
-
-void script_readable_drop_aliases(struct value *v)
-{
-    for (size_t i = is_container(v) ? v->count : 0; i-- > 0;) {
-        script_readable_drop_aliases(&v->items[i]);
-        if (v->kind != VALUE_MAP || !is_alias(v, i))
-            continue;
-        value_put_nil(&v->items[i]);
-        buf_free(&v->keys[i]);
-        v->count--;
-        memmove(v->items + i, v->items + i + 1, (v->count - i) * sizeof *v->items);
-        memmove(v->keys + i, v->keys + i + 1, (v->count - i) * sizeof *v->keys);
-    }
 }
 
 /* ---- Cells --------------------------------------------------------------------------------- */

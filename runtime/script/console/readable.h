@@ -3,9 +3,6 @@
 
 #include "base/value.h"
 
-/* Removes each field that only repeats another one of its map under an older name. */
-void script_readable_drop_aliases(struct value *v);
-
 /* Sets `ret`, which must be nil, to a copy of `v` for a terminal:
  *
  *   start_key = "\0\0\0\1k5"               1:k5

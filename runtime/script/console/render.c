@@ -23,7 +23,6 @@ struct out {
     struct buf *to;
     err_t rc;                               /* the first error; nothing is appended after it */
     const struct script_terminal *terminal; /* NULL: the text is not for a terminal */
-    bool escapes_rows;                      /* a row does not become JSON */
     bool is_key;                            /* the text is a key, which must look like no other */
 };
 
@@ -157,7 +156,7 @@ static void put_lua(struct out *o, const struct value *v, size_t depth)
 
 static bool is_row(const struct out *o, struct bytes s)
 {
-    return !o->escapes_rows && !o->is_key && value_msgpack_is_row(s);
+    return !o->is_key && value_msgpack_is_row(s);
 }
 
 /* Returns true if `s` has the text \xNN at offset `at`. */
@@ -212,10 +211,10 @@ static struct buf escaped_key(struct bytes key)
 
 /* Returns `v` as text on one line. Lists and maps become JSON. Text of more than `max` bytes is cut, and ends with
  * "...". The caller frees it. */
-static struct buf cell_of(const struct out *parent, const struct value *v, size_t max)
+static struct buf cell_of(const struct value *v, size_t max)
 {
     struct buf cell = { 0 };
-    struct out o = { .to = &cell, .escapes_rows = parent->escapes_rows };
+    struct out o = { .to = &cell };
     char text[32];
     switch (v == NULL ? VALUE_NIL : v->kind) {
     case VALUE_NIL:
@@ -314,7 +313,7 @@ static struct buf table_cell(const struct out *o, struct bytes name, const struc
         return escaped_key(buf_bytes(&v->bytes));
     struct bytes text = v != NULL && v->kind == VALUE_BYTES ? buf_bytes(&v->bytes) : BYTES("");
     bool wraps = o->terminal != NULL && text.len > 0 && memchr(text.data, ' ', text.len) != NULL;
-    return cell_of(o, v, wraps || is_row(o, text) ? WRAPPED_MAX : CELL_MAX);
+    return cell_of(v, wraps || is_row(o, text) ? WRAPPED_MAX : CELL_MAX);
 }
 
 static struct column measure_column(const struct out *o, const struct value *list,
@@ -453,7 +452,7 @@ static void put_indented(struct out *o, struct bytes block, size_t depth)
 static void put_multiline(struct out *o, const struct value *v, size_t depth)
 {
     struct buf block = { 0 };
-    struct out inner = { .to = &block, .escapes_rows = o->escapes_rows };
+    struct out inner = { .to = &block };
     put_escaped(&inner, buf_bytes(&v->bytes), /* keep_line_ends */ true);
     put_indented(o, buf_bytes(&block), depth);
     buf_free(&block);
@@ -485,9 +484,8 @@ static void put_map(struct out *o, const struct value *v, size_t depth)
             put_text(o, "\n");
             put_multiline(o, item, depth + 1);
         } else if (is_scalar(item)) {
-            struct buf cell = is_key
-                                  ? escaped_key(buf_bytes(&item->bytes))
-                                  : cell_of(o, item, o->terminal != NULL ? WRAPPED_MAX : VALUE_MAX);
+            struct buf cell = is_key ? escaped_key(buf_bytes(&item->bytes))
+                                     : cell_of(item, o->terminal != NULL ? WRAPPED_MAX : VALUE_MAX);
             put_spaces(o, width - name_width + 2);
             put(o, buf_bytes(&cell));
             buf_free(&cell);
@@ -505,7 +503,7 @@ static void put_map(struct out *o, const struct value *v, size_t depth)
 static void put_list(struct out *o, const struct value *v, size_t depth)
 {
     for (size_t i = 0; i < v->count; i++) {
-        struct buf cell = cell_of(o, &v->items[i], VALUE_MAX);
+        struct buf cell = cell_of(&v->items[i], VALUE_MAX);
         if (i > 0)
             put_text(o, "\n");
         put_spaces(o, 2 * depth);
@@ -537,7 +535,7 @@ static void put_in_table_format(struct out *o, const struct value *v, size_t dep
     } else if (v->kind == VALUE_BYTES) {
         put_escaped(o, buf_bytes(&v->bytes), /* keep_line_ends */ true);
     } else if (v->kind == VALUE_U64) {
-        struct buf cell = cell_of(o, v, VALUE_MAX);
+        struct buf cell = cell_of(v, VALUE_MAX);
         put(o, buf_bytes(&cell));
         buf_free(&cell);
     } else {
@@ -545,12 +543,11 @@ static void put_in_table_format(struct out *o, const struct value *v, size_t dep
     }
 }
 
-err_t script_render_for_terminal(struct value *v, const struct script_terminal *terminal,
+err_t script_render_for_terminal(const struct value *v, const struct script_terminal *terminal,
                                  struct buf *ret)
 {
-    struct out o = { .to = ret, .terminal = terminal, .escapes_rows = terminal->escapes_rows };
+    struct out o = { .to = ret, .terminal = terminal };
     struct value readable = { 0 };
-    script_readable_drop_aliases(v);
     script_readable(v, &readable);
     put_in_table_format(&o, &readable, 0);
     value_put_nil(&readable);
@@ -559,7 +556,7 @@ err_t script_render_for_terminal(struct value *v, const struct script_terminal *
 
 err_t script_render(const struct value *v, const char *format, struct buf *ret)
 {
-    struct out o = { .to = ret, .escapes_rows = strcmp(format, "escaped") == 0 };
+    struct out o = { .to = ret };
     if (strcmp(format, "json") == 0)
         return value_to_json(v, /* pretty */ true, ret);
     if (strcmp(format, "lua") == 0)

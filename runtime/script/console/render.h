@@ -5,7 +5,6 @@
 
 /* Appends `v` as text, without a newline at the end. `format`:
  *   table   a list of maps as a table with aligned columns, a map as names and values, the rest as text
- *   escaped the same, but a MessagePack map as escaped bytes, and not as JSON
  *   lua     a literal that Lua reads back
  *   json    pretty JSON (base/value.h)
  * An unknown format counts as "table". ERR_TOO_LARGE: with padding and indentation the text would exceed 16 MiB; `ret`
@@ -15,9 +14,8 @@ MUST_USE err_t script_render(const struct value *v, const char *format, struct b
 struct script_terminal {
     size_t width;         /* characters in a line */
     const char *show_all; /* tells the user how to see the columns that have no room */
-    bool escapes_rows;    /* as the format "escaped" does */
 };
 /* Like script_render() with the format "table", but for a terminal (readable.h). A table gets at most its width: long
- * cells are wrapped, and the last columns are left out. Removes the aliases from `v`. */
-MUST_USE err_t script_render_for_terminal(struct value *v, const struct script_terminal *terminal,
-                                          struct buf *ret);
+ * cells are wrapped, and the last columns are left out. */
+MUST_USE err_t script_render_for_terminal(const struct value *v,
+                                          const struct script_terminal *terminal, struct buf *ret);

@@ -45,11 +45,10 @@ TEST(render_the_row_of_a_table_is_json_only_for_people)
     check("{\"base64\":\"gaJpZAo=\"}", "lua", "'\\129\\162id\\n'");
 }
 
-TEST(render_escapes_keys_and_on_request_rows)
+TEST(render_escapes_keys)
 {
     const char *rows = "[{\"key\":{\"base64\":\"gaFhAQ==\"},\"value\":{\"base64\":\"gaFhAQ==\"}}]";
     check(rows, "table", "key            value\n\\x81\\xa1a\\x01  {\"a\":1}");
-    check(rows, "escaped", "key            value\n\\x81\\xa1a\\x01  \\x81\\xa1a\\x01");
     check("[{\"key\":\"\\u0001\"},{\"key\":\"\\\\x01\"}]", "table", "key\n\\x01\n\\x5cx01");
     check("[{\"key\":\"App\\\\User\\\\xml\"}]", "table", "key\nApp\\User\\xml");
 }
@@ -106,17 +105,17 @@ static void check_terminal(const char *json, size_t width, const char *want)
     struct value *v = NULL;
     struct buf out = { 0 };
     CHECK_OK(value_from_json(BYTES(json), &v, &e), e);
-    CHECK_EQ(script_render_for_terminal(v, &(struct script_terminal){ width, "ask", false }, &out),
+    CHECK_EQ(script_render_for_terminal(v, &(struct script_terminal){ width, "ask" }, &out),
              ERR_OK);
     CHECK_BYTES(buf_bytes(&out), BYTES(want));
     buf_free(&out);
     value_free(v);
 }
 
-TEST(render_for_a_terminal_leaves_out_aliases_and_the_least_useful_columns)
+TEST(render_for_a_terminal_leaves_out_the_least_useful_columns)
 {
     const char *stores =
-        "[{\"id\":1,\"address\":\"a:1\",\"heard_ms\":5,\"starts\":2,\"available_bytes\":1536,"
+        "[{\"id\":1,\"address\":\"a:1\",\"starts\":2,\"available_bytes\":1536,"
         "\"labels\":{},\"last_heartbeat_ms\":5,\"flags\":{\"weight\":2,\"tier\":\"ssd\"}}]";
     check_terminal(stores, 80,
                    "id  address  available  flags              last_heartbeat  starts\n"
@@ -125,7 +124,6 @@ TEST(render_for_a_terminal_leaves_out_aliases_and_the_least_useful_columns)
                    "id  address  available  flags\n"
                    " 1  a:1        1.5 KiB  weight=2 tier=ssd\n"
                    "(2 more columns: ask)");
-    check_terminal("{\"coming\":1,\"going\":2,\"outgoing\":2}", 80, "coming    1\noutgoing  2");
 }
 
 TEST(render_for_a_terminal_fits_a_store_with_long_names_into_120_columns)

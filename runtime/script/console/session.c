@@ -268,13 +268,9 @@ static void append_error(struct session_work *w, const struct script_state *s, c
 
 static err_t append_value(struct session_work *w, struct value *v)
 {
-    bool escapes_rows = strcmp(w->format, "escaped") == 0;
-    const struct script_terminal terminal = { w->width, "see :format lua", escapes_rows };
-    if (strcmp(w->format, "table") != 0 && !escapes_rows)
-        return script_render(v, w->format, &w->output);
-    if (w->width > 0)
+    const struct script_terminal terminal = { w->width, "see :format lua" };
+    if (strcmp(w->format, "table") == 0 && w->width > 0)
         return script_render_for_terminal(v, &terminal, &w->output);
-    script_readable_drop_aliases(v);
     return script_render(v, w->format, &w->output);
 }
 
