@@ -121,12 +121,12 @@ A [Redis command](redis.md) that exceeds a limit writes nothing, and its error n
 | key size of a string | {size STRING_KEY_MAX} |
 | key size of any other type | {size heads.lua:KEY_MAX} |
 | an element, or an entry of a stream | 14.5 MiB. Before cluster version 5: {size TXN_VALUE_MAX} |
-| a hash or set that is stored as [one row](redis.md#what-costs-more) | {count PACKED_COUNT_MAX} elements and {size PACKED_BYTES_MAX}, counting 2 extra bytes per element. Fields can have up to 256 bytes. The byte values 254 and 255, which never occur in UTF-8, require separate rows |
+| a hash or set that is stored as [one row](redis.md#performance-and-expensive-commands) | {count PACKED_COUNT_MAX} elements and {size PACKED_BYTES_MAX}, counting 2 extra bytes per element. Fields can have up to 256 bytes. The byte values 254 and 255, which never occur in UTF-8, require separate rows |
 | a string that grows by `APPEND` or `SETRANGE` | {size RESP_BULK_MAX} |
 | a command or a `MULTI` block, as it is sent | 14.5 MiB, and at most a quarter of `redis.memory_bytes` |
 | a reply | its [budget](#budget-of-a-redis-command). A reply above {size SCRIPT_APP_REDIS_VALUES_MAX} must also fit in a quarter of `redis.memory_bytes` on the client's node, and in half of the leader's [request memory](memory.md) |
 | the work of a command, block or script | its [budget](#budget-of-a-redis-command) |
-| the writes of a command outside of blocks and scripts | `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands can exceed the budget, because they work [in steps](redis.md#what-costs-more). So can `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements, and no fields that expire |
+| the writes of a command outside of blocks and scripts | `SET`, `RENAME`, `COPY`, `LREM`, `LTRIM` and the `STORE` commands can exceed the budget, because they work [in steps](redis.md#performance-and-expensive-commands). So can `RPUSH`, `LPUSH`, `HSET` and changes of sets and sorted sets, if the key then has at most {count REWRITE_MAX} elements, and no fields that expire |
 | the offset of a bit | {count OFFSET_MAX} |
 | total size of the sources of `BITOP`, including their zeros for `NOT`; the members that a geo search reads, whatever its radius | the read limits of the [budget](#budget-of-a-redis-command) |
 | the name of a library or function | {size FUNCTION_NAME_MAX} |
@@ -142,8 +142,8 @@ A [Redis command](redis.md) that exceeds a limit writes nothing, and its error n
 | rows that a store reads to count the keys for `INFO` | {count CENSUS_ROWS} at once, and {count CENSUS_ROWS_PER_S} a second |
 | `SLOWLOG` | {count SLOWLOG_MAX} entries, with {count SLOW_ARGUMENTS} arguments of {size SLOW_ARGUMENT_BYTES} |
 | a line of `MONITOR` | {count MONITOR_ARGUMENTS} arguments of {size MONITOR_ARGUMENT_BYTES} |
-| connections per node | {option redis.connections_max}, if the memory and the open files [suffice](redis.md#many-clients-and-users) |
-| memory of all connections | `redis.memory_bytes`, which [users share](redis.md#many-clients-and-users) |
+| connections per node | {option redis.connections_max}, if the memory and the open files [suffice](redis.md#connection-limits-and-isolation-between-users) |
+| memory of all connections | `redis.memory_bytes`, which [users share](redis.md#connection-limits-and-isolation-between-users) |
 | cached scripts | a quarter of `redis.memory_bytes` |
 
 ### Budget of a Redis command
@@ -192,7 +192,7 @@ Before version 6, a reply is limited to {size SCRIPT_APP_REDIS_VALUES_MAX}.
 | a [policy folder](policy-folders.md) | {count SCRIPT_FILES_MAX} scripts in {count SCRIPT_FOLDERS_MAX} levels of subfolders, with {size SCRIPT_FILE_MAX} each and {size SCRIPT_BUNDLE_MAX} in all |
 | a pushed policy or [app](apps.md) | {size PD_REVISION_BYTES_MAX} |
 | revisions kept per policy or app | {count PD_REVISIONS_KEPT} |
-| the [day of load](load.md#a-day-of-load) on a node; beyond it, the oldest hours are dropped | {size DAY_BYTES_MAX}, and at most a sixteenth of `memory_bytes` |
+| the [day of load](load.md#load-history) on a node; beyond it, the oldest hours are dropped | {size DAY_BYTES_MAX}, and at most a sixteenth of `memory_bytes` |
 | key ranges in the day of load | {count DAY_BANDS} |
 | regions in a cluster, for the day of load to record their placement | {count DAY_LAYOUT_REGIONS} |
 | the table of [hard rules](policies.md) | {size PD_RULES_BYTES_MAX} |
@@ -215,7 +215,7 @@ There is no fixed limit on the number of stores or regions, or on the amount of 
 | flags of a store, besides `maintenance` | {count PD_FLAGS_MAX} |
 | clock skew between two nodes | {option hlc.max_offset_ms} |
 | connections per node | {option limits.connections_max} |
-| in-flight requests per connection | {option limits.inflight_max}. [The wire protocol](wire.md#limits) says what a busy node does |
+| in-flight requests per connection | {option limits.inflight_max}. [The wire protocol](wire.md#limits-and-backpressure) says what a busy node does |
 
 ## Large and old clusters
 
@@ -225,7 +225,7 @@ With default settings, 500 GB are about 11,000 regions.
 |---|---|---|
 | clients whose [retries](wire.md) a region recognizes | {count SESSIONS_MAX} | a retry of the client that has been idle longest gets `SESSION_EXPIRED` |
 | these deduplication records in a store's memory | {count IN_MEMORY_MAX}, plus up to 1.5 KiB per region | a write reads its client's record. A region reads all its records once after a start, after every 32 to 63 new clients, and when it trims the results of calls |
-| the daily [comparison of replicas](troubleshooting.md#replicas-that-differ) | a fifth of the time: about 4 s per region, if a store leads 4,000 | a round takes more than a day, as `flotilla_oldest_comparison_seconds` shows |
+| the daily [comparison of replicas](troubleshooting.md#inconsistent-replicas) | a fifth of the time: about 4 s per region, if a store leads 4,000 | a round takes more than a day, as `flotilla_oldest_comparison_seconds` shows |
 | regions whose new size and load a store reports | 256 per heartbeat | the others follow in later heartbeats |
 | routes that a client caches | {count CLIENT_REGIONS_MAX} | it looks some up again |
 | regions for the automatic [replay](policy-preview.md#replaying-the-last-hours) of a policy | 10,000 | the replay is skipped |
@@ -243,7 +243,7 @@ These grow with age:
 
 ## Users
 
-[Users](users.md#limits-of-memory-and-time) lists the memory and time limits that a node applies to each kind of peer.
+[Users](users.md#resource-limits-and-denial-of-service) lists the memory and time limits that a node applies to each kind of peer.
 
 | limit | maximum |
 |---|---|

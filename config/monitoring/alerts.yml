@@ -145,7 +145,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have lost rows, and are not healed."
-          help: "Start the stores that are down, so that an intact replica can repair the corrupt ones. See docs/reference/troubleshooting.md#damaged-files."
+          help: "Start the stores that are down, so that an intact replica can repair the corrupt ones. See docs/reference/troubleshooting.md#data-corruption."
       - alert: FlotillaEngineStalled
         expr: flotilla_engine_stalled > 0
         for: 1m
@@ -158,13 +158,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The clock of {{ $labels.instance }} is wrong, or has jumped."
-          help: "Check the machine's time synchronization (NTP) with `chronyc tracking` or `timedatectl`. See docs/reference/troubleshooting.md#clocks."
+          help: "Check the machine's time synchronization (NTP) with `chronyc tracking` or `timedatectl`. See docs/reference/troubleshooting.md#clock-skew."
       - alert: FlotillaReplicasDiffer
         expr: increase(flotilla_replicas_differing_total[1d]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has found replicas that hold different data."
-          help: "`flotilla region check` lists the regions. Follow the steps in docs/reference/troubleshooting.md#replicas-that-differ."
+          help: "`flotilla region check` lists the regions. Follow the steps in docs/reference/troubleshooting.md#inconsistent-replicas."
       - alert: FlotillaPolicyFails
         expr: increase(flotilla_policy_plans_failed_total[10m]) > 0 or increase(flotilla_script_budget_breaches_total[10m]) > 0
         for: 5m
@@ -302,7 +302,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Another cluster keeps calling {{ $labels.instance }}."
-          help: "Stores whose disks were replaced have bootstrapped a second cluster. Stop them, keep all data directories, and see docs/reference/troubleshooting.md#the-cluster-was-founded-twice."
+          help: "Stores whose disks were replaced have bootstrapped a second cluster. Stop them, keep all data directories, and see docs/reference/troubleshooting.md#the-cluster-was-bootstrapped-twice-split-brain."
       - alert: FlotillaPendingWritesWait
         expr: flotilla_eventual_pending_age_seconds > 300
         labels: { severity: warning }
