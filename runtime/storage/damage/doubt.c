@@ -16,47 +16,24 @@
 #define QUIET_NS (3 * SECOND)
 enum { RETRY_BYTES_MAX = 16 << 20 };
 
-/* ---- The engine's error. RocksDB's C API gives only its text ---- */
-
-bool store_has_read_wrong_bytes(const char *error)
+/* Retries the read that has failed. Returns false if it succeeds, or if the fault names no file. */
+static bool fails_again(struct storage *store, const struct engine_fault *fault)
 {
-    /* a file that is too short may be a copy that has not ended */
-    static const char *const unread[] = { "IO error", "No such file", "size mismatch", "too short",
-                                          "truncated block" };
-    for (size_t i = 0; i < sizeof unread / sizeof *unread; i++)
-        if (strstr(error, unread[i]) != NULL)
-            return false;
-    return true;
-}
-
-static uint64_t number_after(const char *error, const char *word, uint64_t none)
-{
-    const char *at = strstr(error, word);
-    return at != NULL ? strtoull(at + strlen(word), NULL, 10) : none;
-}
-
-/* Retries the read that the error describes. Returns false if it succeeds, or if the error names no file in db/. */
-static bool fails_again(struct storage *store, const char *error)
-{
-    const char *named = strstr(error, store->db_path);
-    if (named == NULL)
+    if (fault->file[0] == '\0')
         return false;
-    size_t dir_len = strlen(store->db_path), got = 0,
-           len = number_after(error, " len ", number_after(error, ", expected ", 1));
-    len = len < RETRY_BYTES_MAX ? len : RETRY_BYTES_MAX;
-    char *path = must_format("%.*s", (int)(dir_len + strcspn(named + dir_len, ": \n")), named),
-         *room = must_malloc(len + 1);
+    size_t len = fault->length < RETRY_BYTES_MAX ? fault->length : RETRY_BYTES_MAX, got = 0;
+    len += len == 0;
+    char *path = store_path_join(store->db_path, fault->file), *room = must_malloc(len);
     struct env_file *file = NULL;
     err_t rc = env_file_open(store->env, path, ENV_OPEN_READ, &file, NULL);
     if (rc == ERR_OK)
-        rc = env_file_read(file, number_after(error, " offset ", 0), room, len, &got, NULL);
+        rc = env_file_read(file, fault->offset, room, len, &got, NULL);
     env_file_close(file);
     free(room);
     free(path);
     if (rc == ERR_NOT_FOUND) /* a compaction may have read and deleted it meanwhile */
-        return strstr(error, "No such file") != NULL;
-    /* a read ahead may reach beyond the end of an intact file */
-    return rc != ERR_OK || (got < len && strstr(error, " len ") == NULL);
+        return fault->kind == FAULT_MISSING;
+    return rc != ERR_OK || (got < len && !fault->may_pass_end);
 }
 
 /* ---- Doubt ---- */
@@ -118,10 +95,13 @@ void store_retry_read(struct storage *store)
         remove_stale_order(store);
         return;
     }
-    /* Without a file's name, as for a stale handle, only a restart can retry the read. */
-    if (store_has_order_for(store, cause.msg) || strstr(cause.msg, store->db_path) == NULL)
+    /* Without a file's name, as for a stale handle, only a restart can retry the read. A plain read says nothing about
+     * an unknown fault: that doubt lasts until the operator restarts the store, or orders a salvage. */
+    struct engine_fault fault = engine_fault_of(cause.msg);
+    bool is_unknown = fault.kind == FAULT_UNKNOWN;
+    if (store_has_order_for(store, cause.msg) || (!is_unknown && fault.file[0] == '\0'))
         store->damage.is_met = true;
-    if (fails_again(store, cause.msg))
+    if (is_unknown || fails_again(store, &fault))
         return;
     env_lock_enter(store->failure_lock);
     if (env_now(store->env) >= store->doubt.lasts_until &&
@@ -138,7 +118,9 @@ err_t store_resume_doubt(struct storage *store, struct err *e)
     bool exists;
     err_t rc = store_read_text(store, "UNREADABLE", &mark, &exists, e);
     const char *error = (const char *)mark.data;
-    if (exists && fails_again(store, error)) {
+    struct engine_fault fault = engine_fault_of(error);
+    if (exists && (fails_again(store, &fault) ||
+                   (fault.kind == FAULT_UNKNOWN && store_has_order_for(store, error)))) {
         err_set(&store->doubt.cause, ERR_CORRUPTION, "%.*s", (int)strcspn(error, "\n"), error);
         logger_error(store->log_to, "a file still cannot be read",
                      logger_text("error", store->doubt.cause.msg));
@@ -161,25 +143,6 @@ bool store_has_order(struct storage *store)
     return has_mark(store, STORAGE_ORDER);
 }
 
-/* Returns the number of the next NUMBER.sst in the text, and advances past it. 0: there is none. */
-static uint64_t next_data_file(const char **text)
-{
-    for (const char *digits; (digits = strpbrk(*text, "123456789")) != NULL;) {
-        *text = digits + strspn(digits, "0123456789");
-        if (strncmp(*text, ".sst", 4) == 0)
-            return strtoull(digits, NULL, 10);
-    }
-    return 0;
-}
-
-static bool names_file(const char *text, uint64_t file)
-{
-    for (uint64_t named; (named = next_data_file(&text)) != 0;)
-        if (named == file)
-            return true;
-    return false;
-}
-
 bool store_has_order_for(struct storage *store, const char *error)
 {
     struct buf order = { 0 };
@@ -187,9 +150,9 @@ bool store_has_order_for(struct storage *store, const char *error)
     (void)!store_read_text(store, STORAGE_ORDER, &order, &exists, NULL);
     const char *text = (const char *)order.data;
     bool is_blank = strspn(text, " \t\r\n") == order.len - 1,
-         names_all = names_file(text, next_data_file(&error));
-    for (uint64_t file; names_all && (file = next_data_file(&error)) != 0;)
-        names_all = names_file(text, file);
+         names_all = engine_names_data_file(text, engine_next_data_file(&error));
+    for (uint64_t file; names_all && (file = engine_next_data_file(&error)) != 0;)
+        names_all = engine_names_data_file(text, file);
     buf_free(&order);
     return exists && (is_blank || names_all);
 }

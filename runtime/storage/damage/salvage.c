@@ -49,7 +49,7 @@ struct salvage {
 
 static bool needs_order(const struct salvage *s, const char *error)
 {
-    return !store_has_read_wrong_bytes(error) && !store_has_order_for(s->store, error);
+    return !engine_proves_damage(error) && !store_has_order_for(s->store, error);
 }
 
 /* ---- Rows ---- */
@@ -643,7 +643,8 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
         rc = build(&s, /* errors */ NULL, e);
     if (rc == ERR_UNAVAILABLE && s.lacks_order)
         *e = *cause;
-    assert(store->doubt.has_order || store_has_read_wrong_bytes(cause->msg));
+    assert(store->doubt.has_order || cause->code == ERR_DATA_LOSS ||
+           engine_proves_damage(cause->msg));
     assert(rc != ERR_OK || !s.lacks_order);
     if (rc == ERR_OK)
         rc = rename_to(store, s.path, "ready", e);

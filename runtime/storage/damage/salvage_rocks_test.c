@@ -349,6 +349,13 @@ TEST(the_older_rows_of_a_cut_manifest_do_not_get_the_newest_applied_index)
     free(s.dir);
 }
 
+static void mark_damaged(struct single *s, const char *path)
+{
+    char *error = must_format("Corruption: block checksum mismatch in %s", path);
+    store_write_mark(s->store, "DAMAGED", ERR_CORRUPTION, error);
+    free(error);
+}
+
 static void write_window(struct single *s, uint64_t end_ms)
 {
     struct engine_batch *batch = engine_rocks.batch_new(s->store->engine);
@@ -373,7 +380,7 @@ static bool survives(enum engine_family family, bool is_replaced)
     char *path = newest_file(&s, family);
     if (is_replaced)
         write_window(&s, 2);
-    store_write_mark(s.store, "DAMAGED", ERR_CORRUPTION, path);
+    mark_damaged(&s, path);
     storage_abandon(s.store);
     s.store = NULL;
     damage_file(path, FLIPPED);
@@ -606,7 +613,7 @@ TEST(only_the_abandoned_file_outlasts_the_holes)
     char *path = file_with(&s, "a");
     put_and_flush(&s, "z");
     damage_file(path, FLIPPED);
-    store_write_mark(s.store, "DAMAGED", ERR_CORRUPTION, path);
+    mark_damaged(&s, path);
     CHECK_EQ(restart(&s), ERR_OK);
     storage_forget_holes(s.store);
     must(storage_save_holes(s.store, NULL));
@@ -665,6 +672,25 @@ TEST(an_order_is_blank_or_has_whole_names)
         CHECK_EQ(store_has_order_for(s.store, cases[i].error), cases[i].counts);
     }
     single_free(&s, mark);
+}
+
+TEST(an_unknown_error_is_doubt_until_a_restart_or_an_order)
+{
+    struct single s = single_new();
+    char *path = file_with(&s, "a");
+    struct err e;
+    const char *cause;
+    err_set(&e, ERR_CORRUPTION, "Corruption: a new wording in %s", path);
+    for (unsigned orders = 0; orders <= 1; orders++) {
+        store_noticed_damage(&s.store->guard, &e);
+        CHECK(doubts_after_retry(&s) && !storage_has_met_damage(s.store));
+        if (orders == 1)
+            order(s.env, s.dir);
+        CHECK_EQ(restart(&s), ERR_OK);
+        CHECK_EQ(storage_salvages(s.store, &cause), orders);
+        CHECK(!storage_is_in_doubt(s.store, NULL));
+    }
+    single_free(&s, path);
 }
 
 TEST(an_order_does_not_count_for_a_later_error)
@@ -728,7 +754,7 @@ TEST(a_wide_bad_block_spares_the_keys_that_its_filter_excludes)
     char *path = file_with(&s, "g");
     put_and_flush(&s, "a"); /* a newer file has this key */
     damage_file(path, FLIPPED);
-    store_write_mark(s.store, "DAMAGED", ERR_CORRUPTION, path);
+    mark_damaged(&s, path);
     CHECK_EQ(restart(&s), ERR_OK);
     for (char key[2] = "a"; key[0] <= 'g'; key[0]++)
         CHECK_EQ(get(&s, key), strchr("dg", key[0]) != NULL ? ERR_DATA_LOSS : ERR_OK);

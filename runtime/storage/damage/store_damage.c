@@ -24,7 +24,7 @@ enum { DAY_S = 24 * 60 * 60, SALVAGED_BYTES_MAX = 1 << 20 };
 void store_noticed_damage(struct guard *guard, const struct err *e)
 {
     struct storage *store = container_of(guard, struct storage, guard);
-    if (!store_has_read_wrong_bytes(e->msg)) {
+    if (!engine_proves_damage(e->msg)) {
         store_begin_doubt(store, e->msg);
         return;
     }
@@ -107,7 +107,7 @@ static err_t record_salvage(struct storage *store, const char *cause, struct err
 /* Returns a line of advice for the engine's error, or "". */
 static const char *known_repair(const char *error)
 {
-    return strstr(error, "CURRENT") != NULL
+    return strcmp(engine_fault_of(error).file, "CURRENT") == 0
                ? "\nTo repair CURRENT, run this in db/: ls MANIFEST-* | tail -1 >CURRENT"
                : "";
 }
@@ -120,7 +120,7 @@ static err_t await_order(const struct storage *store, struct err cause, struct e
         "stores confirm that they are intact, and then heals.\nTo give up %s the file "
         "\"%s/" STORAGE_ORDER "\"",
         cause.msg, known_repair(cause.msg),
-        strstr(cause.msg, ".sst") != NULL
+        engine_fault_of(cause.msg).data_file != 0
             ? "the rows of that file instead, list all such files (NUMBER.sst) in"
             : "ALL rows of this store instead, create",
         store->path);
@@ -131,7 +131,8 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
     unsigned earlier = recent_salvages(store, NULL, NULL);
     uint64_t began = env_now(store->env);
     bool has_order = store->doubt.has_order && store_has_order_for(store, cause->msg);
-    if (!has_order && !store_has_read_wrong_bytes(cause->msg))
+    /* ERR_DATA_LOSS is no message of the engine: the store has found that files are gone */
+    if (!has_order && cause->code != ERR_DATA_LOSS && !engine_proves_damage(cause->msg))
         return await_order(store, *cause, e);
     if (earlier >= store->config.limits.salvages_max)
         return err_set(e, ERR_DATA_LOSS,
@@ -176,8 +177,8 @@ err_t store_salvage_if_damaged(struct storage *store, const struct err *found, s
     rc = store_read_text(store, "SALVAGED", &store->damage.salvaged, &exists, e);
     if (rc == ERR_OK)
         rc = store_read_text(store, "DAMAGED", &mark, &exists, e);
-    if (rc == ERR_OK && !store_has_read_wrong_bytes((const char *)mark.data))
-        rc = store_remove_mark(store, "DAMAGED", e); /* release 0.6 has written it */
+    if (rc == ERR_OK && exists && !engine_proves_damage((const char *)mark.data))
+        rc = store_remove_mark(store, "DAMAGED", e); /* an older release has written it */
     else if (rc == ERR_OK && exists && cause.code == ERR_OK)
         err_set(&cause, ERR_CORRUPTION, "%s", (const char *)mark.data);
     buf_free(&mark);

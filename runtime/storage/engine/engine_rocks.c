@@ -32,6 +32,7 @@
 #include "base/must.h"
 #include "engine_int.h"
 #include "engine_rocks.h"
+#include "storage/engine_fault.h"
 
 enum { GET_BYTES = 1 << 10 }; /* a get takes about as long as a scan of this many bytes */
 static const uint64_t flush_limit_ns = 60000000000u, flush_poll_ns = 1000000u;
@@ -41,55 +42,12 @@ static const struct engine_back back; /* defined at the end */
 
 /* ---- Errors ---- */
 
-static bool begins_with(const char *text, const char *with)
-{
-    return strncmp(text, with, strlen(with)) == 0;
-}
-
-/* True if the error comes from fsync() or fdatasync(). After a failed sync the kernel may have dropped written data. So
- * error_kind() returns ERR_IO for it even if the disk is full, and not an error after which the caller may retry. */
-static bool is_failed_sync(const char *text)
-{
-    return strstr(text, "While fdatasync") != NULL || strstr(text, "While fsync") != NULL;
-}
-
-/* True if a file has wrong content, or cannot be read for whatever reason. ESTALE comes without its operation. */
-static bool is_damage(const char *text)
-{
-    return begins_with(text, "Corruption") || strstr(text, "While pread") != NULL ||
-           strstr(text, "While prefetching") != NULL || strstr(text, "for random read") != NULL ||
-           strstr(text, " sequentially") != NULL || strstr(text, "Stale file handle") != NULL;
-}
-
-/* Finds the kind of an error in its text: RocksDB's C API returns nothing else. */
-static err_t error_kind(const char *text)
-{
-    if (is_failed_sync(text))
-        return ERR_IO;
-    if (strstr(text, "No space left on device") != NULL ||
-        strstr(text, "Disk quota exceeded") != NULL ||
-        strstr(text, "Too many open files") != NULL ||
-        strstr(text, "Cannot allocate memory") != NULL)
-        return ERR_RESOURCE_EXHAUSTED;
-    if (is_damage(text))
-        return ERR_CORRUPTION;
-    if (begins_with(text, "Result incomplete") || begins_with(text, "Operation timed out"))
-        return ERR_UNAVAILABLE;
-    if (begins_with(text, "IO error: lock") || strstr(text, "/LOCK: Resource temporarily") != NULL)
-        return ERR_LOCKED;
-    if (begins_with(text, "NotFound"))
-        return ERR_NOT_FOUND;
-    if (begins_with(text, "IO error"))
-        return ERR_IO;
-    return ERR_INTERNAL;
-}
-
 err_t engine_rocks_error(struct err *e, char *text, const char *what)
 {
     char *ending = strstr(text, ".ldb:"); /* RocksDB names a missing data file as LevelDB would */
     if (ending != NULL)
         memcpy(ending, ".sst:", sizeof ".sst:" - 1);
-    err_t rc = err_set(e, error_kind(text), "%s: RocksDB: %s", what, text);
+    err_t rc = err_set(e, engine_fault_of(text).code, "%s: RocksDB: %s", what, text);
     rocksdb_free(text);
     return rc;
 }
@@ -467,7 +425,7 @@ static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *ro
     rocksdb_write(engine->db, engine->probing, engine->no_rows, &text);
     if (text == NULL)
         rocksdb_write(engine->db, engine->probing, rows, &text);
-    if (text != NULL && begins_with(text, "Result incomplete")) { /* nothing was written */
+    if (text != NULL && engine_fault_of(text).code == ERR_UNAVAILABLE) { /* nothing was written */
         rocksdb_free(text);
         text = NULL;
         err_t rc = await_writes(engine, UINT64_MAX, e);

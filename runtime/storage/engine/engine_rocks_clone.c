@@ -20,6 +20,7 @@
 #include "engine_rocks.h"
 #include "damage/abandoned.h"
 #include "damage/holes.h"
+#include "storage/engine_fault.h"
 
 enum {
     BLOCK_BYTES = 32 << 10, /* of the manifest; a whole record lies within one */
@@ -165,6 +166,17 @@ void engine_rocks_keep_abandoned(struct engine *engine)
     buf_free(&list);
 }
 
+/* `errors` has one in each line. */
+static bool has_wrong_footer(const char *errors)
+{
+    char *lines = must_strdup(errors), *rest = lines;
+    bool has = false;
+    while (!has && rest != NULL)
+        has = engine_fault_of(strsep(&rest, "\n")).kind == FAULT_WRONG_FOOTER;
+    free(lines);
+    return has;
+}
+
 err_t engine_rocks_clone(struct engine *engine, const char *path, const char *errors,
                          struct buf *spans, struct err *e)
 {
@@ -175,11 +187,11 @@ err_t engine_rocks_clone(struct engine *engine, const char *path, const char *er
     struct bytes manifest_name = bytes_from(current.data, current.len - (current.len > 0));
     if (rc == ERR_OK)
         rc = transfer(engine->env, engine->path, manifest_name, false, &manifest, e);
+    bool seeks_footer = has_wrong_footer(errors);
     for (int i = 0; rc == ERR_OK && i < rocksdb_livefiles_count(files); i++) {
         const char *name = rocksdb_livefiles_name(files, i);
-        bool is_damaged =
-            strstr(errors, name) != NULL ||
-            (strstr(errors, "Corrupt or unsupported") != NULL && has_bad_footer(engine, files, i));
+        bool is_damaged = engine_names_data_file(errors, strtoull(name + 1, NULL, 10)) ||
+                          (seeks_footer && has_bad_footer(engine, files, i));
         if (is_damaged)
             must_printf(&list, "%s\n", name);
         rc = is_damaged ? leave_out(engine, files, i, &manifest, spans, e)

@@ -187,6 +187,8 @@ static bool is_damage(struct subject *s, err_t rc)
         return false;
     if (rc != ERR_CORRUPTION || strstr(s->e.msg, s->damaged) == NULL)
         CHECK_OK(rc, s->e);
+    if (engine_fault_of(s->e.msg).kind == FAULT_UNKNOWN)
+        CHECK_OK(rc, s->e);
     const char *offset = strstr(s->e.msg, " offset "), *size = strstr(s->e.msg, " size ");
     if (offset != NULL && size != NULL)
         s->block_end = strtoull(offset + 8, NULL, 10) + strtoull(size + 6, NULL, 10) + 5;

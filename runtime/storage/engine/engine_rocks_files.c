@@ -11,6 +11,7 @@
 #include "base/must.h"
 #include "engine_int.h"
 #include "engine_rocks.h"
+#include "storage/engine_fault.h"
 
 /* ---- Writing ---- */
 
@@ -79,9 +80,9 @@ static err_t add_file(struct engine *engine, enum engine_family family, const ch
     rocksdb_ingestexternalfileoptions_destroy(options);
     if (text == NULL)
         return ERR_OK;
-    bool needs_number = strstr(text, "Global seqno is required") != NULL;
-    bool needs_flush =
-        strstr(text, "requires flush") != NULL; /* for a marker of engine_rocks_space.c */
+    enum engine_fault_kind kind = engine_fault_of(text).kind;
+    bool needs_number = kind == FAULT_NEEDS_COPY;
+    bool needs_flush = kind == FAULT_NEEDS_FLUSH; /* for a marker of engine_rocks_space.c */
     err_t rc = engine_rocks_error(e, text, "could not ingest a data file");
     if (needs_flush)
         (void)!engine_rocks_request_flush(engine, NULL); /* for the next try */

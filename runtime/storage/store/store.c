@@ -232,7 +232,7 @@ static err_t open_engine(struct storage *store, struct err *e)
     bool has_files = false; /* an empty db/ may be a volume that is not mounted */
     if (rc == ERR_DATA_LOSS)
         (void)!env_dir_list(store->env, store->db_path, note_file, &has_files, NULL);
-    if (rc == ERR_CORRUPTION && strstr(e->msg, strerror(EACCES)) != NULL)
+    if (rc == ERR_CORRUPTION && engine_fault_of(e->msg).kind == FAULT_FORBIDDEN)
         return ERR_PERMISSION_DENIED; /* the files have the wrong owner, which no salvage corrects */
     if (rc == ERR_CORRUPTION || has_files)
         store->damage.cause = *e;

@@ -17,6 +17,7 @@
 #include "wal/wal_index.h"
 #include "apply/namespaces.h"
 #include "apply/progress.h"
+#include "storage/engine_fault.h"
 #include "storage/state.h"
 #include "stretches.h"
 #include "unapplied.h"
@@ -176,8 +177,6 @@ void store_remove_holes(struct storage *store, const struct storage_range *range
 
 /* doubt.c */
 
-/* For the text of an engine's ERR_CORRUPTION. False: bytes could not be read, which may pass. */
-bool store_has_read_wrong_bytes(const char *error);
 void store_begin_doubt(struct storage *store, const char *error);
 /* After the engine has opened. If the last run's error persists and a salvage is ordered, fails with `damage.cause`. */
 MUST_USE err_t store_resume_doubt(struct storage *store, struct err *e);
