@@ -4,13 +4,13 @@ add_subdirectory(import)
 add_layer(cli USES base import eventual txn assert backup recover env uv fields proto decode client client_assertion net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
   LINKS PkgConfig::libedit PkgConfig::libsodium PkgConfig::libzstd
   FACE cli.h
-  SOURCES run.c abbreviations.c primitives.c primitives_data.c primitives_process.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
+  SOURCES run.c fork_tied.c primitives.c primitives_data.c primitives_process.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
           admin.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c config.c console.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_rows.c sim.c local_node.c
           date.c data/at.c data/expiry.c data/indexed.c data/load_options.c data/resume.c
           repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c
           backup/backup_fetch.c backup/backup_moment.c backup/restore_write.c repository/changes.c
           repository/standby_changes.c
-  TESTS abbreviations_test.c backup/backup_create_test.c backup/restore_rows_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
+  TESTS backup/backup_create_test.c backup/restore_rows_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 target_include_directories(cli_backup_restore_rows_test PRIVATE ${PROJECT_SOURCE_DIR}/client/testing)
 embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua dispatch.lua run.lua preview.lua comparison.lua forecast.lua forecast_text.lua latencies.lua limited.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua placement_wait.lua
@@ -42,7 +42,6 @@ embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua comman
 file(CONFIGURE OUTPUT exports.txt CONTENT "{ flotilla_*; };\n")
 target_link_options(layer_cli INTERFACE LINKER:--dynamic-list=${CMAKE_CURRENT_BINARY_DIR}/exports.txt)
 target_sources(layer_cli INTERFACE $<TARGET_OBJECTS:layer_client> $<TARGET_OBJECTS:layer_client_assertion>)
-embed_files(layer_cli released_options ${CMAKE_CURRENT_SOURCE_DIR} released_options.txt)
 embed_files(layer_cli policy_template ${CMAKE_CURRENT_SOURCE_DIR}/policy_template rules/eu.lua spec/eu_spec.lua .busted .luarc.json)
 embed_files(layer_cli app_template ${CMAKE_CURRENT_SOURCE_DIR}/app_template app.settings.lua procedures/count.lua spec/count_spec.lua
   tables.lua procedures/sign_up.lua spec/sign_up_spec.lua)

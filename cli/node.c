@@ -3,12 +3,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "config/machine.h"
 #include "config_file.h"
+#include "fork_tied.h"
 #include "local_node.h"
 #include "node/machine.h"
 
@@ -183,11 +183,9 @@ static int initialise_in_child(struct cli *cli, const struct config *config)
     int status = 0;
     signal(SIGCHLD, SIG_DFL); /* if it is ignored, the exit code is lost */
     fflush(NULL);
-    pid_t parent = getpid(), child = fork();
+    pid_t child = fork_tied(/* own_group */ false, SIGKILL);
     if (child == 0)
-        _exit(prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent
-                  ? initialise(cli, *config, cli->err)
-                  : NODE_EXIT_FAILED);
+        _exit(initialise(cli, *config, cli->err));
     if (child < 0 || waitpid(child, &status, 0) != child)
         return cli_fail(cli, NODE_EXIT_FAILED, "no process to create the stores: %s",
                         strerror(errno));

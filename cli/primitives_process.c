@@ -6,9 +6,8 @@
 #include <unistd.h>
 
 #include "base/duration.h"
+#include "fork_tied.h"
 #include "primitives_int.h"
-
-enum { EXIT_CANNOT_RUN = 126, EXIT_NOT_FOUND = 127 }; /* as in shells */
 
 /* ---- A second thread ---- */
 
@@ -68,17 +67,6 @@ PRIMITIVE(join_thread)
 }
 
 /* ---- Child processes ---- */
-
-/* Like fork(), but the child gets `death_signal` when this process dies. */
-static pid_t fork_tied(bool own_group, int death_signal)
-{
-    pid_t parent = getpid(), child = fork();
-    if (child >= 0 && own_group)
-        setpgid(child, 0); /* in both processes, because either may run first */
-    if (child == 0 && (prctl(PR_SET_PDEATHSIG, death_signal) != 0 || getppid() != parent))
-        _exit(EXIT_CANNOT_RUN);
-    return child;
-}
 
 /* Lets the kernel kill the caller's process group when the pipe `fd` loses its writer. */
 static void tie_group_to(int fd)

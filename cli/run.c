@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "abbreviations.h"
 #include "base/must.h"
 #include "base/nearest.h"
 #include "base/quoted.h"
@@ -181,6 +180,22 @@ static void make_parser(struct parser *p, const struct cli_command *command, con
         add_option(p, &globals[i], GLOBAL_FIRST + i);
 }
 
+/* Finds the first two long options that begin with `name`, and returns how many it has found. An option with exactly
+ * this name is the only match. */
+static size_t find_options(const struct parser *p, const char *name, const struct option *ret[2])
+{
+    size_t count = 0;
+    for (const struct option *o = p->longs; o < p->longs + p->count; o++) {
+        if (strcmp(o->name, name) == 0) {
+            ret[0] = o;
+            return 1;
+        }
+        if (count < 2 && strncmp(o->name, name, strlen(name)) == 0)
+            ret[count++] = o;
+    }
+    return count;
+}
+
 /* Prints the error for an option that getopt_long() has refused. `result`: what it returned, ':' (the argument is
  * missing) or '?'. Returns CLI_USAGE. */
 static int print_bad_option(struct cli *cli, const struct parser *p, char **argv, int result)
@@ -195,10 +210,13 @@ static int print_bad_option(struct cli *cli, const struct parser *p, char **argv
                              : "");
     char name[NAME_BYTES_MAX];
     snprintf(name, sizeof name, "%.*s", (int)strcspn(word + 2, "="), word + 2);
-    const struct cli_option *o = abbreviations_find(cli->command, name);
-    if (o != NULL)
-        return cli_usage(cli, "the option --%s %s argument", o->name,
-                         o->argument != NULL ? "needs an" : "takes no");
+    const struct option *found[2];
+    size_t count = find_options(p, name, found);
+    if (count == 1)
+        return cli_usage(cli, "the option --%s takes no argument", found[0]->name);
+    if (count == 2)
+        return cli_usage(cli, "--%s is ambiguous: write the whole name, such as --%s or --%s", name,
+                         found[0]->name, found[1]->name);
     const char *names[LONG_OPTIONS_MAX];
     for (size_t i = 0; i < p->count; i++)
         names[i] = p->longs[i].name;
@@ -206,21 +224,6 @@ static int print_bad_option(struct cli *cli, const struct parser *p, char **argv
     if (meant != NULL)
         return cli_usage(cli, "there is no option --%s; did you mean --%s?", name, meant);
     return cli_usage(cli, "there is no option --%s", name);
-}
-
-/* Resolves the long option that getopt_long() has refused, if it abbreviates several. Returns like that function. */
-static int take_abbreviation(struct cli *cli, const struct parser *p, int argc, char **argv)
-{
-    char *word = argv[optind - 1], *equals = strchr(word, '='), name[NAME_BYTES_MAX];
-    snprintf(name, sizeof name, "%.*s", (int)strcspn(word + 2, "="), word + 2);
-    const struct cli_option *o = abbreviations_find(cli->command, name);
-    if (o == NULL || (o->argument == NULL ? equals != NULL : equals == NULL && optind == argc))
-        return '?';
-    optarg = o->argument == NULL ? NULL : equals != NULL ? equals + 1 : argv[optind++];
-    const struct option *known = p->longs;
-    while (known->name != o->name)
-        known++;
-    return known->val;
 }
 
 /* Keeps the long option that getopt_long() has just refused, if it may be an option of a config. */
@@ -235,7 +238,7 @@ static bool take_flag(struct cli *cli, const struct parser *p, int argc, char **
     for (size_t i = 0; i < p->count; i++)
         if (nearest_distance(name, p->longs[i].name) <= 2) /* a typing error in one of these */
             return false;
-    if (abbreviations_find(cli->command, name) != NULL)
+    if (find_options(p, name, (const struct option *[2]){ 0 }) > 0)
         return false;
     bool has_value = strchr(word, '=') == NULL && optind < argc && argv[optind][0] != '-';
     cli->flags[cli->flag_count][0] = word + 2;
@@ -325,8 +328,6 @@ static int parse_options(struct cli *cli, int argc, char **argv, const char *mod
         int option = getopt_long(argc, argv, p.shorts, p.longs, NULL);
         if (option == -1)
             return -1;
-        if (option == '?' && optopt == 0)
-            option = take_abbreviation(cli, &p, argc, argv);
         if (option == '?' && take_flag(cli, &p, argc, argv))
             continue;
         if (option == '?' || option == ':')

@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
-#include <sys/prctl.h>
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -22,6 +21,7 @@
 #include "base/units.h"
 #include "changes.h"
 #include "date.h"
+#include "fork_tied.h"
 #include "new_file.h"
 #include "repository.h"
 #include "sealed.h"
@@ -87,11 +87,10 @@ static err_t is_running(struct call *c)
 
 static err_t start_beating(struct call *c)
 {
-    pid_t parent = getpid(), pid = fork();
+    pid_t pid = fork_tied(/* own_group */ false, SIGKILL);
     if (pid == 0) {
-        prctl(PR_SET_PDEATHSIG, SIGKILL);
         closefrom(STDERR_FILENO + 1);
-        for (unsigned n = 1; getppid() == parent && sleep((unsigned)c->in[1].number) == 0; n++) {
+        for (unsigned n = 1; sleep((unsigned)c->in[1].number) == 0; n++) {
             char *path = must_format("%s%u", c->text[0], n);
             (void)!transfer_put(&c->transfer, path, BYTES(""), &c->e);
             free(path);

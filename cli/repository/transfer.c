@@ -8,17 +8,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/must.h"
 #include "base/u64.h"
+#include "fork_tied.h"
 #include "progress.h"
 #include "watchdog.h"
 
 enum {
-    NOT_INSTALLED = 127,
     OUTPUT_BYTES_MAX = 256 << 20,
     PROGRESS_BYTES = 16 << 10,  /* more than the requests that rclone repeats while S3 hangs */
     BUFFERED_BYTES = 128 << 20, /* of an upload, in rclone */
@@ -93,18 +92,16 @@ static err_t start_rclone(struct transfer *t, const char *const *arguments, int 
     if (t->log < 0 || pipe2(ends, O_CLOEXEC) != 0)
         return err_errno(e, errno, "could not start rclone");
     signal(SIGPIPE, SIG_IGN);
-    pid_t pid = fork();
+    pid_t pid = fork_tied(/* own_group */ false, input >= 0 || piped == STDIN_FILENO ? SIGKILL : 0);
     if (pid == 0) {
         signal(SIGPIPE, SIG_DFL);
-        if (input >= 0 || piped == STDIN_FILENO)
-            prctl(PR_SET_PDEATHSIG, SIGKILL);
         if (input >= 0)
             dup2(input, STDIN_FILENO);
         dup2(t->log, STDERR_FILENO);
         dup2(t->log, STDOUT_FILENO);
         dup2(ends[piped], piped);
         execvp("rclone", (char **)(uintptr_t)arguments);
-        _exit(NOT_INSTALLED);
+        _exit(EXIT_NOT_FOUND);
     }
     err_t rc = pid > 0 ? ERR_OK : err_errno(e, errno, "could not start rclone");
     close(ends[piped]);
@@ -130,7 +127,7 @@ static err_t wait_for_rclone(struct transfer *t, struct err *e)
         return ERR_OK;
     if (!WIFEXITED(status))
         return err_set(e, ERR_UNAVAILABLE, "rclone was killed, perhaps for lack of memory");
-    if (WEXITSTATUS(status) == NOT_INSTALLED)
+    if (WEXITSTATUS(status) == EXIT_NOT_FOUND)
         return err_set(e, ERR_UNAVAILABLE, "S3 needs the program rclone: apt install rclone");
     off_t from = lseek(t->log, 0, SEEK_END) - (off_t)sizeof log + 1;
     (void)!pread(t->log, log, sizeof log - 1, from > 0 ? from : 0);

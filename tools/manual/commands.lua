@@ -46,7 +46,6 @@ local function page_of(name)
   error(('tools/manual/commands.lua: add the command "%s" to GROUPS'):format(name))
 end
 
----tests/upgrade/abbreviations.py reads the aliases and options of each release from these entries.
 ---@param command manual.Command
 ---@return string
 local function index_entry(command)
