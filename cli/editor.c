@@ -167,41 +167,24 @@ static void make_folders(const char *file)
     free(path);
 }
 
-/* Loads the history file. A file that was edited by hand may have CRLF line ends, or lack the header that libedit
- * writes as the first line. Writes the file anew if it lacks the header or is too long. */
+/* Loads the history file, and shortens it if it has grown long. */
 static void load_history(struct editor *ed)
 {
     HistEvent event;
     const char *path = ed->config.history;
-    FILE *f = path != NULL ? fopen(path, "r") : NULL, *encoded = f != NULL ? tmpfile() : NULL;
-    char *line = NULL, name[32];
-    size_t cap = 0, lines = 0;
-    /* A file with the header contains libedit's escapes, so libedit must load it. It is first copied to the temporary
-     * file `encoded`, without CR characters. In a file without the header, each line is a plain statement and is added
-     * directly. */
-    bool has_header = false;
-    if (encoded != NULL)
-        flock(fileno(f), LOCK_EX);
-    for (ssize_t len; encoded != NULL && (len = getline(&line, &cap, f)) >= 0; lines++) {
-        line[strcspn(line, "\r\n")] = '\0';
-        has_header = has_header || (lines == 0 && strcmp(line, "_HiStOrY_V2_") == 0);
-        if (has_header)
-            fprintf(encoded, "%s\n", line);
-        else if (line[0] != '\0')
-            history(ed->history, &event, H_ENTER, line);
-    }
-    if (has_header && fflush(encoded) == 0) {
-        /* H_LOAD needs a path, and a file of tmpfile() has none */
-        snprintf(name, sizeof name, "/proc/self/fd/%d", fileno(encoded));
-        history(ed->history, &event, H_LOAD, name);
-    }
-    if (lines > 0 && (!has_header || lines > 2 * HISTORY_MAX))
+    FILE *f = path != NULL ? fopen(path, "r") : NULL;
+    if (f == NULL)
+        return;
+    flock(fileno(f), LOCK_EX);
+    int count = history(ed->history, &event, H_LOAD, path);
+    if (count > 2 * HISTORY_MAX)
         history(ed->history, &event, H_SAVE, path);
-    free(line);
-    if (encoded != NULL)
-        fclose(encoded);
-    if (f != NULL)
-        fclose(f);
+    else if (count < 0 && fgetc(f) != EOF)
+        fprintf(
+            ed->config.err,
+            "flotilla: the history %s is not loaded: its first line must be _HiStOrY_V2_, and lines must end with LF; correct or remove it\n",
+            path);
+    fclose(f);
 }
 
 static void open_history(struct editor *ed)

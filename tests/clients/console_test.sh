@@ -197,10 +197,13 @@ else
     says 'remembered'
     [ "$(stat -c %a "$tmp/state/flotilla/history")" = 600 ] || failed 'others can read the history'
     run 0 tests/clients/console.exp "$f" "$socket" again
-    sed -i 's/$/\r/' "$tmp/state/flotilla/history" # CRLF line ends, as a Windows editor saves them
-    run 0 tests/clients/console.exp "$f" "$socket" again
+    yes 1 | head -5000 >>"$tmp/state/flotilla/history"
     run 0 tests/clients/console_history.exp "$f" "$socket"
+    (($(wc -l <"$tmp/state/flotilla/history") < 2000)) || failed 'a long history is not shortened'
     run 0 tests/clients/console_pager.exp "$f" "$socket"
+    sed -i 's/$/\r/' "$tmp/state/flotilla/history" # CRLF line ends, as a Windows editor saves them
+    run 0 expect -c "spawn $f console --socket $socket; expect {flotilla> }; send \004; expect eof"
+    says 'lines must end with LF'
     has_terminal=1
 fi
 
