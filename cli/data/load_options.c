@@ -16,7 +16,7 @@ const struct cli_option load_options[] = {
       "the table has no header: --key and --value are numbers, by default 1 and 2" },
     { "separator", 0, "CHAR", "the table's separator, or the word tab; default: as in the header" },
     { "encoding", 0, "NAME",
-      "of a table or JSON file that is not UTF-8 or UTF-16, such as windows-1252" },
+      "of a table or JSON file without a byte order mark, such as windows-1252; default: UTF-8" },
     { "format", 0, "NAME", "dump, csv, json or jsonl; default: told from the first bytes" },
     { "last-wins", 0, NULL, "if rows give one key different values, store the last one" },
     { "all-rows", 0, NULL, "also store rows that look like a repeated header, or like totals" },

@@ -321,7 +321,8 @@ static void fail_without_header(struct import_csv *c)
                 o->key, o->value, (int)likely.len, (const char *)likely.data,
                 o->no_header
                     ? "check --key, --value and --separator"
-                    : "name the columns with --key and --value (or --record), or give --no-header");
+                    : "name the columns with --key and --value (or --record), or give --no-header; "
+                      "if the file is JSON, remove the text above it");
 }
 
 /* Fails if a row above the header has a key and a value, as when the first of two joined files had no header. */

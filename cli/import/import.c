@@ -13,18 +13,6 @@
 
 enum { DETECT_BYTES_MAX = 64 << 10, MAGIC_BYTES = 4, SHOWN_BYTES = 80 };
 
-/* Recognises a dump whose first line is a comment, or damaged. */
-static bool has_row_of_dump(struct bytes head)
-{
-    for (const uint8_t *at; (at = memmem(head.data, head.len, "\n{", 2)) != NULL;) {
-        head = import_trim(bytes_from(at + 2, head.len - (size_t)(at + 2 - head.data)));
-        if (bytes_starts_with(head, BYTES("\"key")) || bytes_starts_with(head, BYTES("\"value")) ||
-            bytes_starts_with(head, BYTES("\"version")))
-            return true;
-    }
-    return false;
-}
-
 enum import_format import_detect(struct bytes head, bool is_all)
 {
     /* The first characters other than spaces. Without NUL and byte order marks they are the same in all encodings. */
@@ -40,21 +28,12 @@ enum import_format import_detect(struct bytes head, bool is_all)
     for (size_t i = 0; i < sizeof json / sizeof *json; i++)
         if (bytes_starts_with(BYTES(first), BYTES(json[i])))
             return IMPORT_JSON;
-    /* an array after a comment or a Markdown fence: json.c has the better error */
-    if ((strncmp(first, "//", 2) == 0 || first[0] == '`') &&
-        memmem(head.data, head.len, "\n[", 2) != NULL)
-        return IMPORT_JSON;
-    bool is_dump = len == 0 || first[0] == '{' || has_row_of_dump(head);
-    return is_dump ? IMPORT_DUMP : IMPORT_CSV;
+    return len == 0 || first[0] == '{' ? IMPORT_DUMP : IMPORT_CSV;
 }
 
 enum import_format import_detect_named(struct bytes head, bool is_all)
 {
     enum import_format format = import_detect(head, is_all);
-    /* after a comment or a Markdown fence, json.c has the better error */
-    if (format == IMPORT_CSV && strchr("#/`", head.data[0]) != NULL &&
-        memmem(head.data, head.len, "\n{\"", 3) != NULL)
-        return IMPORT_LINES;
     if (format != IMPORT_JSON)
         return format == IMPORT_DUMP ? IMPORT_LINES : format;
     /* A record may begin with "header" or "count", like an export of etcd. */
@@ -223,8 +202,6 @@ static const char *take_encoding(struct import *im)
         }
     if (im->options.encoding != NULL)
         return im->options.encoding;
-    if (head.len >= 2 && (head.data[0] == 0) != (head.data[1] == 0))
-        return head.data[0] == 0 ? "UTF-16BE" : "UTF-16LE";
     struct err e = { 0 };
     head = utf8_cut(head, MAGIC_BYTES);
     if (bytes_starts_with(head, BYTES("PK\3\4")) || bytes_starts_with(head, BYTES("\xd0\xcf\x11")))

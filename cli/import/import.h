@@ -23,7 +23,7 @@ const char *import_unit(enum import_format format);
 struct import_options {
     enum import_format format; /* neither IMPORT_UNKNOWN nor IMPORT_DUMP */
     const char *key, *value;   /* names of columns or fields; NULL: "key", "value" */
-    const char *encoding;      /* for a file without a byte order mark; NULL: UTF-8 or UTF-16 */
+    const char *encoding;      /* for a file without a byte order mark; NULL: UTF-8 */
     char separator;            /* 0: found from the header */
     bool no_header;            /* `key` and `value` are numbers of columns; NULL: 1, 2 */
     bool record; /* the value is the whole row or item, as a JSON object; `value` is not used */

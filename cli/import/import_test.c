@@ -23,8 +23,9 @@ static void check_file(struct bytes file, const char *want, struct import_option
 {
     for (int whole = 0; whole < 2; whole++) {
         struct buf out = { 0 };
-        options.format = (options.key != NULL || options.record ? import_detect_named
-                                                                : import_detect)(file, true);
+        if (options.format == IMPORT_UNKNOWN)
+            options.format = (options.key != NULL || options.record ? import_detect_named
+                                                                    : import_detect)(file, true);
         options.user = &out;
         struct import *im = import_new(&options);
         for (size_t at = 0; !whole && at < file.len; at++)
@@ -48,8 +49,6 @@ TEST(import_detects_formats)
     CHECK_EQ(import_detect(BYTES("{\n  \"hea"), false), IMPORT_UNKNOWN);
     CHECK_EQ(import_detect(BYTES("{\n  \"header\""), false), IMPORT_JSON);
     CHECK_EQ(import_detect(BYTES("{\"key\":\"azE=\""), false), IMPORT_DUMP);
-    CHECK_EQ(import_detect(BYTES("damaged\n{\"key\":"), false), IMPORT_DUMP);
-    CHECK_EQ(import_detect(BYTES("# note\n{ \"value_text\":"), false), IMPORT_DUMP);
     CHECK_EQ(import_detect(BYTES("[draft] prices\n"), false), IMPORT_CSV);
     CHECK_EQ(import_detect(BYTES(""), true), IMPORT_DUMP);
 }
@@ -155,7 +154,9 @@ TEST(import_reads_json_lines)
     READS("{\"id\":\"cut\n{\"id\":2}\n", "!1 JSON", .key = "id", .record = true);
     READS("{\"id\":\"cut\xff\n{\"id\":2}\n", "2:2={\"id\":2}|", .key = "id", .record = true,
           .skip = 1);
-    READS("// users\n{\"id\":2}\n", "!1 JSON", .key = "id", .record = true);
+    READS("// users\n{\"id\":2}\n", "!0 read as a table", .key = "id", .record = true);
+    READS("// users\n{\"id\":2}\n", "2:2={\"id\":2}|", .key = "id", .record = true,
+          .format = IMPORT_LINES, .skip = 1);
     READS("{\"id\":2,\"value\":1,\"expires_ms\":5}", "!1 it has \"expires_ms\"", .key = "id");
     READS("{\"id\":2,\"value\":1,\"expires_ms\":5}", "1:2=1|", .key = "id", .no_expiry = true);
     READS("{\n\"id\":2}\n", "!1 its object goes on", .key = "id", .record = true);
@@ -179,7 +180,9 @@ TEST(import_makes_records_of_rows)
 TEST(import_converts_encodings)
 {
     READS("\xff\xfek\0\t\0\xfc\0", "1:k=\xc3\xbc|", .no_header = true);
-    READS("\0k\0\t\0\xfc", "1:k=\xc3\xbc|", .no_header = true);
+    READS("\xfe\xff\0k\0\t\0\xfc", "1:k=\xc3\xbc|", .no_header = true);
+    READS("\0k\0\t\0\xfc", "!0 the text has NUL bytes", .no_header = true);
+    READS("\0k\0\t\0\xfc", "1:k=\xc3\xbc|", .no_header = true, .encoding = "UTF-16BE");
     READS("key,value\na,\x80", "2:a=\xe2\x82\xac|", .encoding = "windows-1252");
     READS("key,value\na,x", "2:a=x|", .encoding = "windows-1258");
     READS("key,value\na,1\nb,\x80\n", "2:a=1|!3 the text is not UTF-8");
@@ -210,7 +213,7 @@ TEST(import_reads_arrays)
           .value = "v");
     READS("[{\"key\":\"a\",\"value\":\"true\",\"flags\":[]}]", "1:a=true|");
     READS("[]", "");
-    READS("// note\n[]", "!0 the file is neither");
+    READS("// note\n[]", "!0 the file is neither", .format = IMPORT_JSON);
     READS("[{\"key\":\"user\",\"value\":\"name\"}]", "!0 the first key and value could be");
     READS("[{\"key\":\"user\",\"value\":\"name\"}]", "1:user=name|", .text = true);
     READS("[{\"key\":\"a\",\"value\":null}]", "!1 \"value\" is null");
