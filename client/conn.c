@@ -21,6 +21,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/hex.h"
 #include "fields/adminpb.h"
 #include "net/method.h"
 
@@ -448,8 +449,8 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
     *server = (struct flotilla_server){ 0 };
     snprintf(server->identity, sizeof server->identity, "%.*s",
              (int)(identity.len > 63 ? 63 : identity.len), (const char *)identity.data);
-    for (size_t i = 0; i < cluster_id.len && i < 16; i++)
-        snprintf(server->cluster_id + 2 * i, 3, "%02x", cluster_id.data[i]);
+    hex_print(bytes_from(cluster_id.data, cluster_id.len < 16 ? cluster_id.len : 16),
+              server->cluster_id);
     server->protocol =
         bounded_u32(client_message_u64(frame->body, PB_HELLO_RESPONSE_PROTOCOL), 0, UINT32_MAX);
     server->node_id = client_message_u64(frame->body, PB_HELLO_RESPONSE_NODE_ID);

@@ -58,7 +58,7 @@ local third_party = {
   { '^rocksdb/', { '^runtime/storage/engine/engine_rocks[^/]*%.c$', '/engine_shortage_test%.c$', '/range_tombstone%.h$',
     '/salvage_rocks_test%.c$', '^bench/' } },
   { '^sodium', { '^runtime/base/sign[^/]*%.c$', '^runtime/base/digest[^/]*%.c$', '^runtime/base/password%.c$',
-    '^runtime/base/sha256%.c$', '^cli/repository/sealed%.c$', '^cli/repository/changes%.c$',
+    '^runtime/base/sha256%.c$', '^runtime/base/hex%.c$', '^cli/repository/sealed%.c$', '^cli/repository/changes%.c$',
     '^runtime/net/seal[^/]*%.c$' } },
   { '^lua%.h$', { '^runtime/script/', '^sim/lua/', '^sim/reach/', '^sim/cluster/values%.h$' } },
   { '^lauxlib%.h$', { '^runtime/script/', '^sim/lua/', '^sim/cluster/loads/side_lua%.h$', '^sim/cluster/values%.c$' } },

@@ -237,12 +237,7 @@ bool assertion_id_read(struct bytes in, struct assertion_id *ret)
 
 void assertion_id_print(const struct assertion_id *id, char out[ASSERTION_ID_TEXT])
 {
-    static const char digits[] = "0123456789abcdef";
-    for (size_t i = 0; i < ASSERTION_ID_SIZE; i++) {
-        out[2 * i] = digits[id->bytes[i] >> 4];
-        out[2 * i + 1] = digits[id->bytes[i] & 15];
-    }
-    out[2 * ASSERTION_ID_SIZE] = 0;
+    hex_print(bytes_from(id->bytes, ASSERTION_ID_SIZE), out);
 }
 
 bool assertion_id_parse(struct bytes text, struct assertion_id *ret)

@@ -190,10 +190,8 @@ enum assertion_fault assertion_json_parse(struct bytes text, struct value **ret,
 /* Sets `v` to the hexadecimal digits of `in`, which has at most SIGN_SIZE bytes. */
 static void put_hex(struct value *v, struct bytes in)
 {
-    char text[2 * SIGN_SIZE + 1] = "";
-    for (size_t i = 0; i < in.len; i++)
-        snprintf(text + 2 * i, 3, "%02x", in.data[i]);
-    value_put_text(v, text);
+    char text[2 * SIGN_SIZE + 1];
+    value_put_text(v, hex_print(in, text));
 }
 
 static void put_supersedes(struct value *v, struct bytes ids)

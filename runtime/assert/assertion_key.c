@@ -1,7 +1,5 @@
 #include "assert/assertion_key.h"
 
-#include <stdio.h>
-
 #include "base/hex.h"
 
 #define HEAD "flotilla-key-1 "
@@ -10,8 +8,7 @@ enum { HEAD_SIZE = sizeof HEAD - 1 };
 void assertion_key_print(const uint8_t seed[SIGN_SEED_SIZE], char out[ASSERTION_KEY_TEXT])
 {
     memcpy(out, HEAD, HEAD_SIZE);
-    for (size_t i = 0; i < SIGN_SEED_SIZE; i++)
-        snprintf(out + HEAD_SIZE + 2 * i, 3, "%02x", seed[i]);
+    hex_print(bytes_from(seed, SIGN_SEED_SIZE), out + HEAD_SIZE);
 }
 
 bool assertion_key_parse(struct bytes text, struct sign_key *ret)

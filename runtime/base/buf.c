@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/quoted.h"
+
 int bytes_compare(struct bytes a, struct bytes b)
 {
     size_t common = a.len < b.len ? a.len : b.len;
@@ -46,30 +48,12 @@ bool bytes_is_one_of(struct bytes b, const char *const *texts, size_t count)
     return false;
 }
 
-/* Writes the key in quotes, and returns the length of the text. Writes only the first SHOWN bytes of a longer key, and
- * "..." after them. Quotes, backslashes and all bytes that are not printable ASCII are written as \xNN. */
-static size_t write_quoted_key(struct bytes key, char *out, size_t len)
-{
-    enum { SHOWN = 24 };
-    size_t used = 0, shown = key.len < SHOWN ? key.len : SHOWN;
-    out[used++] = '"';
-    for (size_t i = 0; i < shown; i++) {
-        uint8_t c = key.data[i];
-        bool plain = c >= 0x20 && c < 0x7f && c != '"' && c != '\\';
-        used += (size_t)snprintf(out + used, len - used, plain ? "%c" : "\\x%02x", c);
-    }
-    return used + (size_t)snprintf(out + used, len - used, shown < key.len ? "\"..." : "\"");
-}
-
 const char *bytes_range_text(struct bytes start, const struct bytes *end, char out[BYTES_RANGE_MAX])
 {
-    size_t used = 1;
-    out[0] = '[';
-    used += write_quoted_key(start, out + used, BYTES_RANGE_MAX - used);
-    used += (size_t)snprintf(out + used, BYTES_RANGE_MAX - used, ", ");
-    if (end != NULL)
-        used += write_quoted_key(*end, out + used, BYTES_RANGE_MAX - used);
-    snprintf(out + used, BYTES_RANGE_MAX - used, end != NULL ? ")" : "end of keys)");
+    enum { SHOWN = 24 };
+    char from[QUOTED_ROOM(SHOWN)], to[QUOTED_ROOM(SHOWN)];
+    snprintf(out, BYTES_RANGE_MAX, "[%s, %s)", quoted_bytes(start, SHOWN, from, sizeof from),
+             end != NULL ? quoted_bytes(*end, SHOWN, to, sizeof to) : "end of keys");
     return out;
 }
 

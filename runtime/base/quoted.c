@@ -1,5 +1,6 @@
 #include "base/quoted.h"
 
+#include <assert.h>
 #include <stdio.h>
 
 #include "base/utf8.h"
@@ -78,4 +79,18 @@ size_t quoted_format(char *out, size_t size, const char *fmt, ...)
     size_t len = quoted_vformat(out, size, fmt, args);
     va_end(args);
     return len;
+}
+
+const char *quoted_bytes(struct bytes in, size_t shown, char *out, size_t size)
+{
+    assert(size >= QUOTED_ROOM(0));
+    size_t used = 1, i = 0;
+    out[0] = '"';
+    for (; i < in.len && i < shown && used + sizeof "\\xff\"..." <= size; i++) {
+        uint8_t c = in.data[i];
+        bool is_plain = c >= ' ' && c <= '~' && c != '"' && c != '\\';
+        used += (size_t)snprintf(out + used, size - used, is_plain ? "%c" : "\\x%02x", c);
+    }
+    snprintf(out + used, size - used, i < in.len ? "\"..." : "\"");
+    return out;
 }

@@ -25,4 +25,15 @@ TEST(quoted_format_cuts_at_every_size)
     }
 }
 
+TEST(quoted_bytes_marks_every_cut)
+{
+    struct bytes in = bytes_from("a\"\\\0\xff", 5);
+    char out[QUOTED_ROOM(5)];
+    CHECK_STR(quoted_bytes(in, 5, out, sizeof out), "\"a\\x22\\x5c\\x00\\xff\"");
+    CHECK_STR(quoted_bytes(in, 2, out, sizeof out), "\"a\\x22\"...");
+    CHECK_STR(quoted_bytes(in, 5, out, QUOTED_ROOM(2)), "\"a\\x22\"...");
+    CHECK_STR(quoted_bytes(in, 5, out, QUOTED_ROOM(0)), "\"\"...");
+    CHECK_STR(quoted_bytes(BYTES("\1\2"), 2, out, QUOTED_ROOM(2)), "\"\\x01\\x02\"");
+}
+
 TEST_MAIN()

@@ -175,14 +175,8 @@ static const char *describe_value(const struct value *v, char *out, size_t cap)
         snprintf(out, cap, "the number %" PRIu64, v->u64);
         break;
     case VALUE_BYTES: {
-        size_t used = (size_t)snprintf(out, cap, "the text \"");
-        /* shows at most 80 bytes, unprintable ones in hex; the + 8 leaves room for one escape and the ending */
-        for (size_t i = 0; i < v->bytes.len && used + 8 < cap && i < 80; i++) {
-            uint8_t c = v->bytes.data[i];
-            used +=
-                (size_t)snprintf(out + used, cap - used, c < 32 || c > 126 ? "\\x%02x" : "%c", c);
-        }
-        snprintf(out + used, cap - used, "%s\"", v->bytes.len > 80 ? "..." : "");
+        size_t used = (size_t)snprintf(out, cap, "the text ");
+        quoted_bytes(buf_bytes(&v->bytes), /* shown */ 80, out + used, cap - used);
         break;
     }
     case VALUE_LIST:

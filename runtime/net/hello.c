@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/hex.h"
 #include "base/pb.h"
 #include "fields/adminpb.h"
 #include "net/status.h"
@@ -61,11 +62,7 @@ static err_t hello_read(struct bytes body, struct hello *ret)
 /* Writes an id of at most 16 bytes as hexadecimal digits. */
 static const char *hex(struct bytes id, char out[36])
 {
-    size_t n = 0;
-    out[0] = '\0';
-    for (size_t i = 0; i < id.len && i < 16; i++)
-        n += (size_t)snprintf(out + n, 36 - n, "%02x", id.data[i]);
-    return out;
+    return hex_print(bytes_from(id.data, id.len < 16 ? id.len : 16), out);
 }
 
 /* Checks a store or gateway. It must say to which cluster it belongs, and must not have the id of this node. It

@@ -1,6 +1,6 @@
 #include "net/trace.h"
 
-#include <stdio.h>
+#include "base/hex.h"
 
 /* Returns the value of a lower-case hexadecimal digit; -1: `c` is not such a digit. */
 static int hex_digit_value(char c)
@@ -54,9 +54,7 @@ void net_trace_print(struct bytes trace, char ret[NET_TRACE_TEXT])
     size_t n = net_trace_is_empty(trace)     ? 0
                : trace.len < NET_TRACE_BYTES ? trace.len
                                              : NET_TRACE_BYTES;
-    ret[0] = '\0';
-    for (size_t i = 0; i < n; i++)
-        snprintf(ret + 2 * i, 3, "%02x", trace.data[i]);
+    hex_print(bytes_from(trace.data, n), ret);
 }
 
 struct bytes net_trace_parse(struct bytes text, uint8_t room[NET_TRACE_BYTES])

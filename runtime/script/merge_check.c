@@ -9,6 +9,7 @@
 #include "base/codec.h"
 #include "base/must.h"
 #include "base/prng.h"
+#include "base/quoted.h"
 #include "merge.h"
 
 enum {
@@ -400,12 +401,10 @@ static void shrink(struct check *c, struct counterexample *x)
 
 static void show_value(struct buf *to, const char *name, struct bytes v)
 {
-    must_printf(to, "\n  %s = \"", name);
-    for (size_t i = 0; i < v.len && i < VALUE_SHOWN; i++) {
-        bool plain = v.data[i] >= ' ' && v.data[i] < 127 && v.data[i] != '\\' && v.data[i] != '"';
-        must_printf(to, plain ? "%c" : "\\x%02x", v.data[i]);
-    }
-    must_printf(to, v.len > VALUE_SHOWN ? "\"... (%zu bytes)" : "\"", v.len);
+    char text[QUOTED_ROOM(VALUE_SHOWN)];
+    must_printf(to, "\n  %s = %s", name, quoted_bytes(v, VALUE_SHOWN, text, sizeof text));
+    if (v.len > VALUE_SHOWN)
+        must_printf(to, " (%zu bytes)", v.len);
 }
 
 /* Shows a result, or the first line of an error. */

@@ -5,6 +5,7 @@
 
 #include "base/must.h"
 #include "base/prng.h"
+#include "base/quoted.h"
 #include "namespace_function.h"
 
 enum {
@@ -187,13 +188,10 @@ static void generate(struct prng *prng, bool text_only, size_t max, struct buf *
 /* Appends a line with a name and its value to an error text. Only the first SHOWN bytes of the value are shown. */
 static void show_value(struct buf *to, const char *name, struct bytes value)
 {
-    must_printf(to, "\n  %s = \"", name);
-    for (size_t i = 0; i < value.len && i < SHOWN; i++) {
-        uint8_t b = value.data[i];
-        bool plain = b >= ' ' && b < 127 && b != '\\' && b != '"';
-        must_printf(to, plain ? "%c" : "\\x%02x", b);
-    }
-    must_printf(to, value.len > SHOWN ? "...\" (%zu bytes)" : "\"", value.len);
+    char text[QUOTED_ROOM(SHOWN)];
+    must_printf(to, "\n  %s = %s", name, quoted_bytes(value, SHOWN, text, sizeof text));
+    if (value.len > SHOWN)
+        must_printf(to, " (%zu bytes)", value.len);
 }
 
 /* Sets an error with the text `what` and input `i`. If `again` is not NULL, it is a second, different result for this

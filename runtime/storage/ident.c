@@ -5,19 +5,20 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "base/hex.h"
 
 enum { IDENT_MAX = 512 };
 
 /* Writes the text of the file to `out`, which has IDENT_MAX bytes. Returns its length. */
 static size_t print_ident(const struct storage_ident *ident, unsigned format, char *out)
 {
-    int n = snprintf(out, IDENT_MAX, "flotilla store\nformat %u\nmin_reader %u\ncluster ", format,
-                     (unsigned)ident->min_version);
-    for (int i = 0; i < STORAGE_CLUSTER_ID; i++)
-        n += snprintf(out + n, (size_t)(IDENT_MAX - n), "%02x", ident->cluster_id[i]);
-    n += snprintf(out + n, (size_t)(IDENT_MAX - n),
-                  "\nstore %" PRIu64 "\nincarnation %016" PRIx64 "\n", ident->store_id,
-                  ident->incarnation);
+    char cluster[2 * STORAGE_CLUSTER_ID + 1];
+    hex_print(bytes_from(ident->cluster_id, STORAGE_CLUSTER_ID), cluster);
+    int n = snprintf(out, IDENT_MAX,
+                     "flotilla store\nformat %u\nmin_reader %u\ncluster %s\nstore %" PRIu64
+                     "\nincarnation %016" PRIx64 "\n",
+                     format, (unsigned)ident->min_version, cluster, ident->store_id,
+                     ident->incarnation);
     n += snprintf(out + n, (size_t)(IDENT_MAX - n), "crc32c %08x\n",
                   crc32c(0, bytes_from(out, (size_t)n)));
     return (size_t)n;

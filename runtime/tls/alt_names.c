@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hex.h"
 #include "base/must.h"
 #include "base/name_list.h"
 
@@ -73,9 +74,9 @@ void tls_alt_names_hosts(const STACK_OF(X509_EXTENSION) * extensions, char ret[T
 
 void tls_node_uri(const uint8_t cluster_id[16], uint64_t store, char ret[TLS_URI_MAX])
 {
-    size_t len = (size_t)snprintf(ret, TLS_URI_MAX, "flotilla://");
-    for (unsigned i = 0; i < 16; i++)
-        len += (size_t)snprintf(ret + len, TLS_URI_MAX - len, "%02x", cluster_id[i]);
+    char hex[2 * 16 + 1];
+    size_t len = (size_t)snprintf(ret, TLS_URI_MAX, "flotilla://%s",
+                                  hex_print(bytes_from(cluster_id, 16), hex));
     if (store != 0)
         snprintf(ret + len, TLS_URI_MAX - len, "/store/%llu", (unsigned long long)store);
 }

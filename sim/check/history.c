@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <inttypes.h>
 
+#include "base/hex.h"
 #include "base/must.h"
 
 const char *const history_kind_names[HISTORY_KINDS] = {
@@ -215,8 +216,7 @@ void history_print_bytes(struct bytes b, struct buf *out)
         must_printf(out, "\"%.*s\"", (int)shown.len, (const char *)shown.data);
     } else {
         must_printf(out, "x'");
-        for (size_t i = 0; i < shown.len; i++)
-            must_printf(out, "%02x", shown.data[i]);
+        must(hex_encode(shown, out));
         must_printf(out, "'");
     }
     if (b.len > shown.len)

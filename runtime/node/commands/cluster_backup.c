@@ -103,8 +103,7 @@ static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
     struct value *list = value_set_list(ret, "marks");
     for (size_t at = 0; at < marks.len; at += PD_LAST_BACKUP_MARK_BYTES) {
         char hex[2 * PD_LAST_BACKUP_MARK_BYTES + 1];
-        for (size_t i = 0; i < PD_LAST_BACKUP_MARK_BYTES; i++)
-            snprintf(hex + 2 * i, 3, "%02x", marks.data[at + i]);
+        hex_print(bytes_from(marks.data + at, PD_LAST_BACKUP_MARK_BYTES), hex);
         value_put_text(value_add(list), hex);
     }
     uint64_t now_ms = env_wall(n->env) / MS;

@@ -5,29 +5,30 @@
 
 #include "access/misuse.h"
 #include "assertions/assertions.h"
+#include "base/hex.h"
 #include "base/must.h"
+#include "cluster/write_stop.h"
+#include "config/budget.h"
 #include "eventual/eventual.h"
 #include "parts.h"
-#include "redis/redis.h"
-#include "procedures.h"
-#include "tenants.h"
-#include "txn/txn.h"
 #include "pd/archive.h"
-#include "cluster/write_stop.h"
 #include "pd/consent.h"
 #include "pd/last_backup.h"
 #include "pd/pause.h"
 #include "pd/shares.h"
 #include "pd/tso.h"
+#include "procedures.h"
+#include "redis/redis.h"
 #include "script/flaws.h"
 #include "script/periodic.h"
 #include "status.h"
 #include "storage/changes.h"
 #include "storage/damage.h"
 #include "storage/rows.h"
+#include "tenants.h"
 #include "tls/tls.h"
+#include "txn/txn.h"
 #include "watch/watch.h"
-#include "config/budget.h"
 
 enum { LEADERS_MAX = 1000 }; /* at most this many regions have a sample of raft_leader_id */
 
@@ -553,10 +554,9 @@ static void add_cluster(const struct node *n, const struct metrics_sink *s)
     const struct metric info = { "flotilla_cluster_info",
                                  "always 1: the label tells the cluster of this node",
                                  METRIC_GAUGE };
-    char labels[64] = "cluster_id=\"", *at = strchr(labels, 0);
-    for (size_t i = 0; i < sizeof n->cluster_id; i++)
-        at += snprintf(at, 3, "%02x", n->cluster_id[i]);
-    *at = '"';
+    char labels[64], hex[2 * sizeof n->cluster_id + 1];
+    snprintf(labels, sizeof labels, "cluster_id=\"%s\"",
+             hex_print(bytes_from(n->cluster_id, sizeof n->cluster_id), hex));
     s->sample(s->user, &info, labels, 1);
 }
 

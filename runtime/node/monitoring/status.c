@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hex.h"
 #include "cluster/write_stop.h"
 #include "parts.h"
 #include "redis/redis.h"
@@ -15,8 +16,7 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
     const struct region_stats *s = region_stats(n->regions);
     struct value *v = value_new(VALUE_MAP);
     char hex[2 * STORAGE_CLUSTER_ID + 1], not_ready[512];
-    for (unsigned i = 0; i < STORAGE_CLUSTER_ID; i++)
-        snprintf(hex + 2 * i, 3, "%02x", n->cluster_id[i]);
+    hex_print(bytes_from(n->cluster_id, STORAGE_CLUSTER_ID), hex);
     node_why_not_ready(n, not_ready, sizeof not_ready);
     value_set_u64(v, "node_id", n->node_id);
     value_set_text(v, "cluster_id", hex);

@@ -15,6 +15,7 @@
 
 #include "base/digest.h"
 #include "base/embed.h"
+#include "base/hex.h"
 #include "base/map.h"
 #include "base/must.h"
 #include "policy/sources.h"
@@ -27,8 +28,7 @@ void script_app_sha1(struct bytes text, char ret[SCRIPT_APP_SHA1_ROOM])
 {
     uint8_t digest[SHA_DIGEST_LENGTH];
     SHA1(text.data, text.len, digest);
-    for (size_t i = 0; i < sizeof digest; i++)
-        snprintf(ret + 2 * i, 3, "%02x", digest[i]);
+    hex_print(bytes_from(digest, sizeof digest), ret);
 }
 
 /* ---- redis.native ---- */

@@ -6,10 +6,11 @@
 #include <stdlib.h>
 
 #include "base/digest.h"
+#include "base/hex.h"
 #include "base/must.h"
 #include "base/utf8.h"
-#include "script.h"
 #include "sandbox/limit.h"
+#include "script.h"
 
 extern const struct embedded_file script_files[];
 extern const size_t script_files_count;
@@ -195,8 +196,7 @@ static struct script_sources *complete(struct script_sources *s)
         add_with_length(&d, buf_bytes(&s->files[i].text));
     }
     struct digest digest = digest_end(&d);
-    for (size_t i = 0; i < DIGEST_SIZE; i++)
-        snprintf(s->digest + 2 * i, 3, "%02x", digest.bytes[i]);
+    hex_print(bytes_from(digest.bytes, DIGEST_SIZE), s->digest);
     return s;
 }
 
