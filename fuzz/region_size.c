@@ -12,7 +12,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     if (!region_size_record_decode(bytes_from(data, len), &r))
         return 0;
     const uint64_t amounts[] = { r.bytes,
+                                 r.live,
+                                 r.tombstones,
                                  r.keys,
+                                 (uint64_t)llabs(r.since.live),
+                                 (uint64_t)llabs(r.since.tombstones),
+                                 r.since.other_deletes,
                                  (uint64_t)llabs(r.since.bytes),
                                  (uint64_t)llabs(r.since.keys),
                                  r.since.shifted,

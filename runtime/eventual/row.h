@@ -61,5 +61,12 @@ static inline struct bytes eventual_row_after_stamp(struct bytes row)
 /* Reads a row that is stored as a version (its stamp) and a value. False: it is malformed, and `ret` is unchanged. */
 MUST_USE bool eventual_row_decode_version(uint64_t version, struct bytes value,
                                           struct eventual_row *ret);
+/* The same for any stored row. With a merge function the value is the whole row, and the version counts the writes. */
+MUST_USE static inline bool eventual_row_decode_stored(bool merges, uint64_t version,
+                                                       struct bytes value, struct eventual_row *ret)
+{
+    return merges ? eventual_row_decode(value, ret)
+                  : eventual_row_decode_version(version, value, ret);
+}
 /* Returns a positive number if `a` wins, a negative one if `b` wins, and 0 if the rows are equal. */
 int eventual_row_compare(const struct eventual_row *a, const struct eventual_row *b);

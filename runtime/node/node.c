@@ -167,6 +167,14 @@ static void report_stopped(struct node *n, enum node_exit code)
         n->options.stopped(n->options.user, code);
 }
 
+static void each_namespace(void *node, void (*each)(void *, const struct storage_namespace *),
+                           void *arg)
+{
+    const struct node *n = node;
+    if (n->pd_client != NULL)
+        node_pd_client_namespaces(n->pd_client, each, arg);
+}
+
 static void store_failed(void *user, err_t rc, const char *why)
 {
     struct node *n = user;
@@ -349,6 +357,7 @@ static err_t open_store(struct node *n, struct err *e)
     regions_config.path = config->data_dir;
     regions_config.accept_loss = config->accept_loss;
     regions_config.failed = store_failed;
+    regions_config.namespaces = each_namespace;
     regions_config.user = n;
     if (n->options.limits != NULL)
         regions_config.limits = *n->options.limits;

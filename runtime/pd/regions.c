@@ -355,6 +355,8 @@ static void apply_statistics(struct pd_regions *t, struct pd_region *r,
     if (has_measured_sizes && !report->measured) {
         view.approx_bytes = r->view.approx_bytes;
         view.approx_keys = r->view.approx_keys;
+        view.overhead_bytes = r->view.overhead_bytes;
+        view.tombstone_bytes = r->view.tombstone_bytes;
         view.middle_key = r->view.middle_key;
     }
     r->measured = has_measured_sizes || report->measured;

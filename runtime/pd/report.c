@@ -168,6 +168,8 @@ static void put_report_fields(struct buf *out, const struct pd_report *report)
     pb_append_u64(out, PB_REGION_REPORT_CONTENTION_VICTIM, r->contention.victim);
     pb_append_u64(out, PB_REGION_REPORT_BATCHED_MIN, r->contention.batched.min);
     pb_append_u64(out, PB_REGION_REPORT_BATCHED_MAX, r->contention.batched.max);
+    pb_append_u64(out, PB_REGION_REPORT_OVERHEAD_BYTES, r->overhead_bytes);
+    pb_append_u64(out, PB_REGION_REPORT_TOMBSTONE_BYTES, r->tombstone_bytes);
 }
 
 void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *report)
@@ -226,6 +228,12 @@ static void read_number(const struct pb_field *f, struct pd_report *ret)
         break;
     case PB_REGION_REPORT_KEYS:
         r->approx_keys = f->value;
+        break;
+    case PB_REGION_REPORT_OVERHEAD_BYTES:
+        r->overhead_bytes = f->value;
+        break;
+    case PB_REGION_REPORT_TOMBSTONE_BYTES:
+        r->tombstone_bytes = f->value;
         break;
     case PB_REGION_REPORT_READS:
         r->reads = f->value;

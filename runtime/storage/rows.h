@@ -85,9 +85,13 @@ struct storage_compaction storage_compaction(struct storage *store); /* any thre
  * error. Otherwise the caller frees it. */
 MUST_USE err_t storage_measure(struct storage *store, const struct storage_range *range,
                                struct storage_size *ret, struct err *e);
-/* The same, but reads only about a tenth of the rows, if the result is then within an eighth of `expected` bytes. */
+/* The same, but reads only about a tenth of the rows, if the result is then within an eighth of `expected` bytes; 0: it
+ * reads all. `modes` has a struct mode for the id of each namespace. Without it, the tombstones and heads of the modes
+ * txn and eventual count as live, as they do in storage_measure(). */
+struct map;
 MUST_USE err_t storage_estimate(struct storage *store, const struct storage_range *range,
-                                uint64_t expected, struct storage_size *ret, struct err *e);
+                                const struct map *modes, uint64_t expected,
+                                struct storage_size *ret, struct err *e);
 
 /* After storage_apply_run(): how an entry has changed the size of its region. */
 struct storage_growth storage_apply_growth(const struct storage_apply *apply, uint32_t slot);

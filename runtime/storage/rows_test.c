@@ -816,7 +816,7 @@ TEST(estimate_reads_few_rows_unless_the_files_disagree_with_what_was_written)
     CHECK_EQ(storage_measure(store, &all, &exact, NULL), ERR_OK);
     real_next = store->ops->iter_next;
     store->guard.ops.iter_next = counted_next;
-    CHECK_EQ(storage_estimate(store, &all, exact.bytes, &size, NULL), ERR_OK);
+    CHECK_EQ(storage_estimate(store, &all, NULL, exact.bytes, &size, NULL), ERR_OK);
     printf("read %u rows, and estimated %u of 50000\n", (unsigned)rows_read, (unsigned)size.keys);
     CHECK(size.is_sampled && rows_read < exact.keys / 6);
     CHECK(is_near(size.bytes, exact.bytes, 5) && is_near(size.keys, exact.keys, 5));
@@ -828,7 +828,7 @@ TEST(estimate_reads_few_rows_unless_the_files_disagree_with_what_was_written)
 
     put_random_rows(store, &prng, "1:a/long/common/prefix/0888",
                     1000); /* in the first gap, and in no file */
-    CHECK_EQ(storage_estimate(store, &all, exact.bytes / 5 * 6, &size, NULL), ERR_OK);
+    CHECK_EQ(storage_estimate(store, &all, NULL, exact.bytes / 5 * 6, &size, NULL), ERR_OK);
     CHECK_EQ(size.keys, 60000);
     storage_size_free(&size);
     storage_size_free(&left);

@@ -111,6 +111,7 @@ struct txn_growth txn_batch_take_growth(struct txn_batch *b)
 static void count_slot(struct txn_slot *s)
 {
     s->counted_bytes = (int64_t)txn_row_bytes(&s->row, s->key.len);
+    s->counted_live = (int64_t)txn_row_live_bytes(&s->row, s->key.len);
     s->counted_rows = (s->row.version != 0) + txn_row_has_side(&s->row);
 }
 
@@ -198,9 +199,11 @@ const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct byt
 
 void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s)
 {
-    int64_t bytes = s->counted_bytes, rows = s->counted_rows;
+    int64_t bytes = s->counted_bytes, live = s->counted_live, rows = s->counted_rows;
     count_slot(s);
     b->growth.bytes += s->counted_bytes - bytes;
+    b->growth.live += s->counted_live - live;
+    b->growth.tombstones += (s->counted_live == 0 ? s->counted_bytes : 0) - (live == 0 ? bytes : 0);
     b->growth.rows += s->counted_rows - rows;
     b->growth.shifted += (uint64_t)llabs(s->counted_bytes - bytes);
     if (!s->row_unreported) {

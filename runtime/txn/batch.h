@@ -46,7 +46,8 @@ struct txn_result {
 /* How steps have changed the size of the rows (txn_row_bytes()). */
 struct txn_growth {
     int64_t bytes, rows;
-    uint64_t shifted; /* bytes that were added, plus bytes that were removed */
+    int64_t live, tombstones; /* parts of `bytes` (txn_row_live_bytes()) */
+    uint64_t shifted;         /* bytes that were added, plus bytes that were removed */
 };
 
 struct txn_batch;

@@ -12,7 +12,8 @@ struct txn_slot {
     bool damaged;               /* a row is malformed: no step changes the key */
     bool had_side;              /* in any earlier state, even one that was never stored */
     bool row_changed, side_changed;
-    int64_t counted_bytes, counted_rows; /* of `row`, when it was read or last marked as changed */
+    /* of `row`, when it was read or last marked as changed */
+    int64_t counted_bytes, counted_live, counted_rows;
     struct txn_slot *next;
     /* like the two `changed`, but since the last txn_batch_report() */
     bool row_unreported, side_unreported;

@@ -79,6 +79,13 @@ bool txn_row_has_side(const struct txn_row *row);
 /* Returns the stored size of a key's row and side row, each with the key, but without the write and the keys that a
  * lock keeps in the side row. The value need not be loaded. */
 size_t txn_row_bytes(const struct txn_row *row, size_t key_len);
+/* Returns the part of that which a user has: the key with its value and lease, or with its timer. 0 for a tombstone. */
+static inline size_t txn_row_live_bytes(const struct txn_row *row, size_t key_len)
+{
+    return (row->live || row->timer.id != 0 ? key_len : 0) +
+           (row->live ? row->value.len + row->lease.key.len : 0) +
+           (row->timer.id != 0 ? row->timer.call.len : 0);
+}
 /* True if the value's time is over at `stamp`. A reader then proposes TXN_SWEEP for the key, and reads again. */
 bool txn_row_is_overdue(const struct txn_row *row, uint64_t stamp);
 /* Returns the stamp from which the sweeper resolves the lock, expires the value or removes the tombstone. UINT64_MAX:

@@ -383,6 +383,7 @@ static void use_version(struct node_pd_client *a)
     uint32_t version = a->answered_sent_at != 0 ? a->metadata.version : a->min_version;
     region_store_mark_requests(a->node->regions, version >= PD_VERSION_REQUESTS);
     region_store_keep_sizes(a->node->regions, version >= PD_VERSION_SIZES);
+    region_store_omit_live_sizes(a->node->regions, version < PD_VERSION_LIVE_SIZES);
     region_store_bind_stamps(a->node->regions, version >= PD_VERSION_SAFE_STAMPS);
     region_store_confirm(a->node->regions, version >= PD_VERSION_DAMAGE);
 }

@@ -210,6 +210,8 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret)
                                            .differing = info->differing,
                                            .approx_bytes = info->bytes,
                                            .approx_keys = info->keys,
+                                           .overhead_bytes = info->bytes - info->live_bytes,
+                                           .tombstone_bytes = info->tombstone_bytes,
                                            .reads_per_s = info->reads_per_s,
                                            .writes_per_s = info->writes_per_s,
                                            .read_bytes_per_s = info->read_bytes_per_s,

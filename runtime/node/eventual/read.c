@@ -64,15 +64,6 @@ static err_t redirect_read(struct node_eventual *v, uint32_t ns, struct bytes ke
     return eventual_redirect(v, ns, key, hint, e);
 }
 
-/* Decodes a row of the replica. In a namespace with a merge function, the stamp is in `value`, and `version` only
- * counts changes. Otherwise `version` is the stamp. */
-static bool take_row(const struct eventual_function *function, uint64_t version, struct bytes value,
-                     struct eventual_row *ret)
-{
-    return function != NULL ? eventual_row_decode(value, ret)
-                            : eventual_row_decode_version(version, value, ret);
-}
-
 /* Adds a pending write to the replica's row: sets `row` to the newer of the two, or to their merge. If the merge
  * function fails, the pending value is ignored, but the key's last delete (pending->deleted_at) is still applied. The
  * leader does the same (leader_merge.c). If `function` is not NULL, call this only in a lane. */
@@ -147,7 +138,8 @@ static void add_pending_to_get(struct eventual_get *op)
     bool found = op->region.rc == ERR_OK;
     /* a key without a row reads like a deleted one */
     op->row = (struct eventual_row){ .deleted = true };
-    if (found && !take_row(op->function, op->region.version, buf_bytes(&op->value), &op->row)) {
+    if (found && !eventual_row_decode_stored(op->function != NULL, op->region.version,
+                                             buf_bytes(&op->value), &op->row)) {
         get_end(op, refuse_damaged(&op->asked->error));
         return;
     }
@@ -307,7 +299,7 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
 {
     struct eventual_scan *op = user;
     struct eventual_row row;
-    if (!take_row(op->function, version, value, &row))
+    if (!eventual_row_decode_stored(op->function != NULL, version, value, &row))
         return ERR_CORRUPTION;
     err_t rc = pass_pending(op, &key, /* except */ key);
     if (op->full)

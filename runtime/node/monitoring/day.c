@@ -194,6 +194,8 @@ static struct pd_region_view sum_of(const struct pd_region_view *regions, size_t
     struct pd_region_view sum = { 0 };
     for (const struct pd_region_view *r = regions; r < regions + count; r++) {
         sum.approx_bytes += r->approx_bytes;
+        sum.overhead_bytes += r->overhead_bytes;
+        sum.tombstone_bytes += r->tombstone_bytes;
         sum.approx_keys += r->approx_keys;
         sum.reads_per_s += r->reads_per_s;
         sum.writes_per_s += r->writes_per_s;

@@ -111,7 +111,8 @@ void node_tenants_quota_metrics(const struct value *report, const struct metrics
     /* clang-format off */
     static const struct { const char *field, *limit; struct metric metric; } columns[] = {
         { "bytes", "bytes", { "flotilla_quota_limit_bytes", "size of one replica at which writes are refused", METRIC_GAUGE } },
-        { "used_bytes", "bytes", { "flotilla_quota_used_bytes", "size of one replica", METRIC_GAUGE } },
+        { "used_bytes", "bytes", { "flotilla_quota_used_bytes", "live keys and values in one replica", METRIC_GAUGE } },
+        { "tombstone_bytes", "bytes", { "flotilla_quota_tombstone_bytes", "deleted keys in one replica, which the limit does not count", METRIC_GAUGE } },
         { "is_full", "bytes", { "flotilla_quota_full", "1 while writes are refused for the size", METRIC_GAUGE } },
         { "ops_per_s", "ops_per_s", { "flotilla_quota_limit_ops_per_second", "rate allowed in the whole cluster", METRIC_GAUGE } },
         { "used_ops_per_s", "ops_per_s", { "flotilla_quota_used_ops_per_second", "rate served in the whole cluster", METRIC_GAUGE } },

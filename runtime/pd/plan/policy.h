@@ -48,6 +48,8 @@ struct pd_region_view {
     struct bytes start_key, end_key; /* `end_unbounded`: there is no end key */
     bool end_unbounded;
     uint64_t approx_bytes, approx_keys;
+    /* the part of `approx_bytes` that is not live keys and values, and the part of that in tombstones */
+    uint64_t overhead_bytes, tombstone_bytes;
     /* `approx_bytes` and `approx_keys` were counted; false: they are estimates, as after a split or a merge */
     bool measured;
     double reads_per_s, writes_per_s; /* means of about the last minute; new requests weigh most */

@@ -143,6 +143,10 @@ static void set_size(struct value *line, const struct pd_region_view *r)
 {
     set_count(line, "bytes", r->approx_bytes);
     set_count(line, "keys", r->approx_keys);
+    if (r->overhead_bytes > 0) {
+        set_count(line, "overhead_bytes", r->overhead_bytes);
+        set_count(line, "tombstone_bytes", r->tombstone_bytes);
+    }
     if (r->middle_key.len > 0)
         value_put_bytes(value_set(line, "middle_key"), r->middle_key);
 }

@@ -227,6 +227,8 @@ static void read_size_and_load(struct line *l, struct pd_report *ret)
                        *zones = field(l, "request_zones", VALUE_MAP);
     v->middle_key = text(l, "middle_key");
     v->approx_bytes = (uint64_t)number(l, "bytes");
+    v->overhead_bytes = (uint64_t)number(l, "overhead_bytes");
+    v->tombstone_bytes = (uint64_t)number(l, "tombstone_bytes");
     v->approx_keys = (uint64_t)number(l, "keys");
     v->sample_count = v->zone_count = 0;
     v->reads_per_s = number(l, "reads_per_s");

@@ -166,11 +166,15 @@ static void split(struct pd_replay *r, const struct pd_region_view *v, const str
     left.end_unbounded = false;
     left.approx_bytes = (uint64_t)((double)v->approx_bytes * size);
     left.approx_keys = (uint64_t)((double)v->approx_keys * size);
+    left.overhead_bytes = (uint64_t)((double)v->overhead_bytes * size);
+    left.tombstone_bytes = (uint64_t)((double)v->tombstone_bytes * size);
     left.samples = samples;
     left.sample_count = before;
     right.id = o->right;
     right.approx_bytes -= left.approx_bytes;
     right.approx_keys -= left.approx_keys;
+    right.overhead_bytes -= left.overhead_bytes;
+    right.tombstone_bytes -= left.tombstone_bytes;
     right.samples = samples + before;
     right.sample_count = all - before;
     right.peers = memcpy(peers, v->peers, v->peer_count * sizeof *peers);
@@ -191,6 +195,8 @@ static void merge(struct pd_replay *r, struct pd_region_view left, const struct 
     left.middle_key = right->start_key;
     left.approx_bytes += right->approx_bytes;
     left.approx_keys += right->approx_keys;
+    left.overhead_bytes += right->overhead_bytes;
+    left.tombstone_bytes += right->tombstone_bytes;
     left.reads_per_s += right->reads_per_s;
     left.writes_per_s += right->writes_per_s;
     left.cpu_ms_per_s += right->cpu_ms_per_s;

@@ -6,7 +6,8 @@
  *
  * A record has the size at one applied index. A replica that is at this index takes it as it is, and counts on from
  * there. At another index it is only an estimate, until the next record comes or the replica leads and measures. A
- * record of another range is ignored. So a record may be late or lost. */
+ * record of another range is ignored. So a record may be late or lost. A record without live bytes, as they are before
+ * cluster version 8, is only an estimate too. */
 #include "region_int.h"
 
 #include "base/container.h"
@@ -16,11 +17,14 @@
 static struct region_size_record record_of(const struct region *r)
 {
     const struct region_load *load = &r->load;
-    return (struct region_size_record){ .measured = load->measured,
+    return (struct region_size_record){ .measured = load->measured && load->size.unknown_ns == 0,
+                                        .has_live = !r->rs->kept_sizes.omits_live,
                                         .is_sampled = load->size.is_sampled,
                                         .version = r->meta.version,
                                         .index = r->applied,
                                         .bytes = load->size.bytes,
+                                        .live = load->size.live,
+                                        .tombstones = load->size.tombstones,
                                         .keys = load->size.keys,
                                         .new_permille = (uint64_t)(load->new_fraction * 1000),
                                         .since = load->since,
@@ -59,12 +63,15 @@ static bool adopt(struct region *r, struct bytes in)
     if (!region_size_record_decode(in, &record) || record.version != r->meta.version)
         return false;
     storage_size_free(&load->size);
-    load->size = (struct storage_size){ .bytes = record.bytes, .keys = record.keys };
+    load->size = (struct storage_size){ .bytes = record.bytes,
+                                        .live = record.live,
+                                        .tombstones = record.tombstones,
+                                        .keys = record.keys };
     if (is_strictly_inside(&r->meta, record.middle))
         must_append(&load->size.middle, record.middle);
     load->since = record.since;
     load->new_fraction = (double)record.new_permille / 1000;
-    load->measured = record.measured && record.index == r->applied;
+    load->measured = record.measured && record.has_live && record.index == r->applied;
     load->measured_ns = env_now(r->rs->env);
     load->is_known = true;
     return true;
@@ -157,6 +164,11 @@ void region_kept_sizes_finish(struct region_store *rs)
     storage_apply_free(apply);
     if (rc != ERR_OK)
         region_fail(rs, rc, &e);
+}
+
+void region_store_omit_live_sizes(struct region_store *rs, bool omit)
+{
+    rs->kept_sizes.omits_live = omit;
 }
 
 void region_store_keep_sizes(struct region_store *rs, bool keep)

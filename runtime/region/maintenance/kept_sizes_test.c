@@ -278,6 +278,61 @@ TEST(sizes_are_saved_and_sent_only_once_that_is_allowed)
     cluster_free(c);
 }
 
+/* Programs of cluster version 7 write and read only such records. */
+TEST(a_size_without_live_bytes_is_an_estimate)
+{
+    struct cluster *c = cluster_new(1);
+    struct buf saved = { 0 };
+    for (unsigned i = 0; i < c->count; i++)
+        region_store_omit_live_sizes(c->machines[i].regions, true);
+    load_rows(c, VALUE_BYTES);
+    struct machine *next = follower(c, 1);
+    must(storage_saved_size(next->store, 1, &saved, NULL));
+    CHECK_EQ(saved.data[0], 1);
+    CHECK(!info_of(next, 1).measured);
+    CHECK_EQ(info_of(next, 1).live_bytes, info_of(leader(c), 1).bytes);
+    hand_over(c, 1, next);
+    run_for(c, 3 * SECOND);
+    check_exact(next);
+    buf_free(&saved);
+    cluster_free(c);
+}
+
+static void tell_txn_mode(void *user, void (*each)(void *, const struct storage_namespace *),
+                          void *arg)
+{
+    (void)user;
+    each(arg, &(struct storage_namespace){ .id = 1, .mode = mode_make_txn(/* retention_s */ 60) });
+}
+
+static void tell_no_mode(void *user, void (*each)(void *, const struct storage_namespace *),
+                         void *arg)
+{
+    (void)user, (void)each, (void)arg;
+}
+
+TEST(live_bytes_are_measured_when_the_mode_is_known_and_then_counted_by_all_replicas)
+{
+    enum { ROW_BYTES = sizeof "k0000" - 1 + VALUE_BYTES };
+    struct cluster *c = cluster_new(1);
+    leader(c)->regions->config.namespaces = tell_no_mode;
+    load_rows(c, VALUE_BYTES);
+    CHECK(info_of(leader(c), 1).live_bytes > ROWS * ROW_BYTES);
+    CHECK(!info_of(follower(c, 1), 1).measured);
+    leader(c)->regions->config.namespaces = tell_txn_mode;
+    put_steps(c, 0, 1, VALUE_BYTES);
+    run_for(c, 3 * SECOND);
+    forbid_measurements(c);
+    put_steps(c, ROWS, ROWS + 5, VALUE_BYTES);
+    run_for(c, 3 * SECOND);
+    for (unsigned i = 0; i < c->count; i++) {
+        stop_and_start(&c->machines[i]);
+        CHECK(info_of(&c->machines[i], 1).measured);
+        CHECK_EQ(info_of(&c->machines[i], 1).live_bytes, (ROWS + 5) * ROW_BYTES);
+    }
+    cluster_free(c);
+}
+
 TEST(the_size_is_deleted_with_its_replica)
 {
     struct cluster *c = loaded_cluster(VALUE_BYTES);

@@ -1,6 +1,7 @@
 /* Knows the size and the rates of regions, for the policies that split, merge and move them.
  *
  *   bytes, keys                the last measurement, plus what entries have added since
+ *   live bytes, tombstones     the same, for the parts of the bytes that quotas tell apart
  *   middle key                 the last measurement
  *   reads, writes, bytes       decayed means of the last minute
  *   zones of the requests      decayed counts
@@ -34,6 +35,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"
+#include "base/must.h"
 #include "storage/rows.h"
 
 #define CHECK_NS    (15 * SECOND)
@@ -60,6 +62,26 @@ uint64_t region_load_bytes(const struct region_load *load)
     return plus(load->size.bytes + estimated_growth(load), load->since.bytes);
 }
 
+static uint64_t at_most(uint64_t part, uint64_t whole)
+{
+    return part < whole ? part : whole;
+}
+
+/* Each delete among the other commands is taken to undo one put, so that a queue does not seem to grow. */
+uint64_t region_load_live(const struct region_load *load)
+{
+    uint64_t all = load->since.other_commands, undone = 2 * load->since.other_deletes;
+    double kept = all > undone ? (double)(all - undone) / (double)all : 0;
+    uint64_t estimate = (uint64_t)((double)estimated_growth(load) * kept);
+    return at_most(plus(load->size.live + estimate, load->since.live), region_load_bytes(load));
+}
+
+uint64_t region_load_tombstones(const struct region_load *load)
+{
+    return at_most(plus(load->size.tombstones, load->since.tombstones),
+                   region_load_bytes(load) - region_load_live(load));
+}
+
 uint64_t region_load_keys(const struct region_load *load)
 {
     return plus(load->size.keys, load->since.keys);
@@ -68,10 +90,13 @@ uint64_t region_load_keys(const struct region_load *load)
 void region_load_grow(struct region_load *load, struct storage_growth growth)
 {
     load->since.bytes += growth.bytes;
+    load->since.live += growth.live;
+    load->since.tombstones += growth.tombstones;
     load->since.keys += growth.keys;
     load->since.shifted += growth.shifted;
     load->since.other_bytes += growth.other_bytes;
     load->since.other_commands += growth.other_commands;
+    load->since.other_deletes += growth.other_deletes;
 }
 
 /* Returns 1 / `divisor` of the measured size, but at least limits.growth_bytes. */
@@ -111,13 +136,32 @@ static unsigned growth_divisor(const struct region_load *load)
     return load->size.is_sampled ? GROWTH_DIVISOR / 2 : GROWTH_DIVISOR;
 }
 
-/* A full namespace takes writes again only after a measurement, and a single delete may have freed enough. */
+/* A full namespace takes writes again only after a measurement, and a single delete may have freed enough. Steps are
+ * counted, but those that ran while the last measurement began may count twice. */
 static bool may_have_room_again(const struct region *r)
 {
-    if (r->load.since.other_commands == 0 || r->meta.start.len < 4)
+    bool is_certain = r->load.since.other_commands == 0 &&
+                      r->load.since.shifted <= region_load_live(&r->load) / GROWTH_DIVISOR;
+    if (is_certain || r->meta.start.len < 4)
         return false;
     const struct quota *q = map_get_u64(&r->rs->quotas.by_ns, load_u32_be(r->meta.start.data));
     return q != NULL && q->is_full && (!region_is_being_written(r) || is_measurement_old(r));
+}
+
+static void clear_if_known(void *id, const struct storage_namespace *ns)
+{
+    if (*(uint32_t *)id == ns->id)
+        *(uint32_t *)id = 0;
+}
+
+/* Returns true if the last measurement lacked the mode of a namespace that the node knows by now. */
+static bool has_learned_mode(const struct region *r)
+{
+    const struct region_config *config = &r->rs->config;
+    uint32_t unknown = r->load.size.unknown_ns;
+    if (unknown != 0)
+        config->namespaces(config->user, clear_if_known, &unknown);
+    return unknown != r->load.size.unknown_ns;
 }
 
 /* Returns true if this store leads the region, and the region was not measured since its range changed, has grown or
@@ -132,7 +176,7 @@ static bool needs_measurement(const struct region *r)
                            load->since.other_bytes > part_of(r, growth_divisor(load));
     return r->role == RAFT_LEADER &&
            (!load->measured || has_other_size || (had_many_writes && is_quiet(r)) ||
-            may_have_room_again(r) ||
+            may_have_room_again(r) || has_learned_mode(r) ||
             (load->size.is_sampled && !is_sample_enough(r) && is_quiet(r)));
 }
 
@@ -161,9 +205,9 @@ static void measure_run(struct env_job *job)
     struct region_measurement *m = container_of(job, struct region_measurement, job);
     struct storage_range range = { buf_bytes(&m->start), buf_bytes(&m->end), m->end_unbounded,
                                    /* region */ 0 };
-    m->rc = m->expected > 0
-                ? storage_estimate(m->rs->store, &range, m->expected, &m->size, &m->error)
-                : storage_measure(m->rs->store, &range, &m->size, &m->error);
+    m->rc =
+        storage_estimate(m->rs->store, &range, m->rs->config.namespaces != NULL ? &m->modes : NULL,
+                         m->expected, &m->size, &m->error);
 }
 
 static void save_measurement(struct region *r, struct region_measurement *m)
@@ -177,10 +221,13 @@ static void save_measurement(struct region *r, struct region_measurement *m)
                                             m->since.other_bytes);
     r->load.measured_ns = env_now(m->rs->env);
     r->load.since.bytes -= m->since.bytes;
+    r->load.since.live -= m->since.live;
+    r->load.since.tombstones -= m->since.tombstones;
     r->load.since.keys -= m->since.keys;
     r->load.since.shifted -= m->since.shifted;
     r->load.since.other_bytes -= m->since.other_bytes;
     r->load.since.other_commands -= m->since.other_commands;
+    r->load.since.other_deletes -= m->since.other_deletes;
     r->load.measured = r->load.is_known = true;
     r->load.kept_at = 0;
     storage_size_free(&r->load.size);
@@ -219,11 +266,27 @@ static void measure_done(struct env_job *job)
         measurement_failed(m);
     struct region_store *rs = m->rs;
     storage_size_free(&m->size);
+    map_free_with_values(&m->modes);
     buf_free(&m->start);
     buf_free(&m->end);
     *m = (struct region_measurement){ 0 };
     if (!rs->closing)
         measure_next(rs);
+}
+
+static void copy_mode(void *measurement, const struct storage_namespace *ns)
+{
+    struct region_measurement *m = measurement;
+    uint8_t id[4];
+    store_u32_be(id, ns->id);
+    bool is_before = m->start.len >= sizeof id && ns->id < load_u32_be(m->start.data);
+    bool is_after =
+        !m->end_unbounded && bytes_compare(bytes_from(id, sizeof id), buf_bytes(&m->end)) >= 0;
+    if (is_before || is_after || map_get_u64(&m->modes, ns->id) != NULL)
+        return;
+    struct mode *mode = must_calloc(1, sizeof *mode);
+    *mode = ns->mode;
+    must(map_put_u64(&m->modes, ns->id, mode, NULL));
 }
 
 static void start_measurement(struct region *r)
@@ -245,6 +308,9 @@ static void start_measurement(struct region *r)
         region_mark_busy(r);
         return; /* no memory: try again later */
     }
+    map_init(&m->modes, /* seed */ 0);
+    if (r->rs->config.namespaces != NULL)
+        r->rs->config.namespaces(r->rs->config.user, copy_mode, m);
     r->reads.running++;
     m->job = (struct env_job){ .run = measure_run, .done = measure_done };
     env_work(r->rs->lanes.measure, &m->job);
@@ -286,11 +352,20 @@ static void divide(double *left, double *right, double share)
     *left -= *right;
 }
 
+/* Adds 1 / `divisor` of a region's present size to `sum`. */
+static void add_size(struct storage_size *sum, const struct region_load *load, unsigned divisor)
+{
+    sum->bytes += region_load_bytes(load) / divisor;
+    sum->live += region_load_live(load) / divisor;
+    sum->tombstones += region_load_tombstones(load) / divisor;
+    sum->keys += region_load_keys(load) / divisor;
+}
+
 /* Replaces the measurement by an estimate. */
-static void set_estimate(struct region_load *load, uint64_t bytes, uint64_t keys)
+static void set_estimate(struct region_load *load, struct storage_size size)
 {
     storage_size_free(&load->size);
-    load->size = (struct storage_size){ .bytes = bytes, .keys = keys };
+    load->size = size;
     load->since = (struct storage_growth){ 0 };
     load->measured = false;
 }
@@ -302,20 +377,26 @@ static void divide_size(struct region *r, struct bytes key, struct region_load *
     struct region_load *left = &r->load;
     bool is_recent = left->since.shifted + estimated_growth(left) <= part_of(r, GROWTH_DIVISOR) / 2;
     right->is_known = left->is_known;
-    if (is_recent && storage_size_split(&left->size, key, &right->size)) {
+    if (is_recent && !storage_size_is_mostly_tombstones(&left->size) &&
+        storage_size_split(&left->size, key, &right->size)) {
         right->measured = left->measured;
         right->measured_ns = left->measured_ns;
         right->new_fraction = left->new_fraction;
         right->since = left->since;
         right->since.bytes /= 2;
+        right->since.live /= 2;
+        right->since.tombstones /= 2;
         right->since.keys /= 2;
         left->since.bytes -= right->since.bytes;
+        left->since.live -= right->since.live;
+        left->since.tombstones -= right->since.tombstones;
         left->since.keys -= right->since.keys;
         return;
     }
-    uint64_t bytes = region_load_bytes(left) / 2, keys = region_load_keys(left) / 2;
-    set_estimate(left, bytes, keys);
-    set_estimate(right, bytes, keys);
+    struct storage_size half = { 0 };
+    add_size(&half, left, /* divisor */ 2);
+    set_estimate(left, half);
+    set_estimate(right, half);
 }
 
 void region_load_split(struct region *r, struct region *right)
@@ -338,8 +419,10 @@ void region_load_merged(struct region *r, struct region *right)
 {
     struct region_load *load = &r->load;
     const struct region_load *other = &right->load;
-    set_estimate(load, region_load_bytes(load) + region_load_bytes(other),
-                 region_load_keys(load) + region_load_keys(other));
+    struct storage_size sum = { 0 };
+    add_size(&sum, load, /* divisor */ 1);
+    add_size(&sum, other, /* divisor */ 1);
+    set_estimate(load, sum);
     load->is_known = load->is_known || other->is_known;
     load->reads_per_s += other->reads_per_s;
     load->writes_per_s += other->writes_per_s;

@@ -1,6 +1,7 @@
 /* Size and load of regions. */
 #pragma once
 
+#include "base/map.h"
 #include "env/env.h"
 #include "region/region.h"
 #include "storage/rows.h"
@@ -38,6 +39,7 @@ struct region_measurement {
     /* the region's version and load.since when the measurement began */
     uint64_t version;
     struct storage_growth since;
+    struct map modes;  /* owned copies, by the ids of the namespaces in the range */
     uint64_t expected; /* for storage_estimate(); 0: all rows are read */
     struct storage_size size;
     struct env_job job;
@@ -48,6 +50,7 @@ struct region_measurement {
 /* The state of kept_sizes.c. */
 struct region_kept_sizes {
     bool is_allowed;   /* region_store_keep_sizes() */
+    bool omits_live;   /* region_store_omit_live_sizes() */
     bool is_due;       /* the applier's next batch is to save sizes, even if it has no entries */
     bool are_in_batch; /* its latest batch does */
 };
@@ -66,6 +69,8 @@ void region_load_note_write(struct region *r, const struct region_write *w);
 void region_load_tick(struct region_store *rs);
 void region_load_grow(struct region_load *load, struct storage_growth growth);
 uint64_t region_load_bytes(const struct region_load *load); /* estimated size now */
+uint64_t region_load_live(const struct region_load *load);
+uint64_t region_load_tombstones(const struct region_load *load);
 uint64_t region_load_keys(const struct region_load *load);
 /* Updates the request rates of all regions that have, or lately had, requests. `seconds`: since the last call. */
 void region_load_rates(struct region_store *rs, double seconds);

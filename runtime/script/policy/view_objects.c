@@ -226,6 +226,8 @@ static const struct field region_fields[] = {
     { "end_key", COMPUTED, 0, push_end_key },
     { "next", COMPUTED, 0, push_next },
     { "bytes", COUNT, AT(approx_bytes) },
+    { "overhead_bytes", COUNT, AT(overhead_bytes) },
+    { "tombstone_bytes", COUNT, AT(tombstone_bytes) },
     { "keys", COUNT, AT(approx_keys) },
     { "measured", BOOLEAN, AT(measured) },
     { "reads_per_s", RATE, AT(reads_per_s) },

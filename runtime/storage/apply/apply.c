@@ -636,14 +636,6 @@ static err_t fill_raw(struct apply *apply, const struct command *command, struct
     return rc == ERR_OK && !current.live ? apply_raw(apply, command, e) : rc;
 }
 
-/* With a merge function the value is the whole row, and the version counts the writes. Otherwise it is the stamp. */
-static bool decode_eventual(bool merges, uint64_t version, struct bytes value,
-                            struct eventual_row *ret)
-{
-    return merges ? eventual_row_decode(value, ret)
-                  : eventual_row_decode_version(version, value, ret);
-}
-
 /* The row gets the lowest stamp that makes it visible, and the store id 0. So it loses against every write that a store
  * has accepted since the delete, even if that write is still pending. */
 static err_t fill_eventual(struct apply *apply, const struct command *command,
@@ -651,9 +643,11 @@ static err_t fill_eventual(struct apply *apply, const struct command *command,
 {
     bool merges = command->fill == COMMAND_FILL_MERGED;
     struct eventual_row stored = { .deleted = true }, row;
-    bool is_well_formed = decode_eventual(merges, command->expected_version, command->value, &row);
+    bool is_well_formed =
+        eventual_row_decode_stored(merges, command->expected_version, command->value, &row);
     assert(is_well_formed); /* the value was checked when the command was decoded */
-    if (current->live && !decode_eventual(merges, current->version, current->value, &stored))
+    if (current->live &&
+        !eventual_row_decode_stored(merges, current->version, current->value, &stored))
         return ERR_OK; /* a damaged row stays, and reads report it */
     if (row.deleted || !stored.deleted || stored.stamp == UINT64_MAX)
         return ERR_OK;

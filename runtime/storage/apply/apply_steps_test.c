@@ -1,6 +1,7 @@
 /* Applies the steps of transactions to a store. */
 #include "testing/fixture.h"
 
+#include "base/map.h"
 #include "base/prng.h"
 #include "storage/rows.h"
 #include "txn/change.h"
@@ -448,15 +449,19 @@ static void draw_step(struct replica *r, struct prng *p)
     storage_entry_end(&r->entry, 1);
 }
 
-/* The bytes are exact only without locks, whose writes are not counted. */
+/* The bytes are exact only without locks, whose writes are not counted. Their parts are always exact. */
 TEST(counted_growth_of_steps_adds_up_to_the_measured_size)
 {
     enum { ROUNDS = 3000, ENTRIES_MAX = 4 };
     const struct storage_range all = { .end_unbounded = true };
     struct replica r = replica_open();
     struct prng p;
-    int64_t bytes = 0, keys = 0;
+    int64_t bytes = 0, live = 0, tombstones = 0, keys = 0;
     unsigned exact = 0;
+    struct mode mode = mode_make_txn(/* retention_s */ 1);
+    struct map modes;
+    map_init(&modes, /* seed */ 0);
+    must(map_put_u64(&modes, NS, &mode, NULL));
     prng_seed(&p, 1);
     for (unsigned round = 0; round < ROUNDS; round++) {
         struct buf entries[ENTRIES_MAX];
@@ -471,12 +476,16 @@ TEST(counted_growth_of_steps_adds_up_to_the_measured_size)
             struct storage_growth growth = storage_apply_growth(r.apply, i);
             CHECK(growth.shifted >= (uint64_t)llabs(growth.bytes) && growth.other_commands == 0);
             bytes += growth.bytes;
+            live += growth.live;
+            tombstones += growth.tombstones;
             keys += growth.keys;
             buf_free(&entries[i]);
         }
-        must(storage_measure(r.fixture.store, &all, &size, NULL));
+        must(storage_estimate(r.fixture.store, &all, &modes, /* expected */ 0, &size, NULL));
         storage_size_free(&size);
         CHECK_EQ(keys, size.keys);
+        CHECK_EQ(live, size.live);
+        CHECK_EQ(tombstones, size.tombstones);
         if (row_of(&r, "a").lock.attempt + row_of(&r, "b").lock.attempt +
                 row_of(&r, "ccc").lock.attempt ==
             0) {
@@ -485,6 +494,7 @@ TEST(counted_growth_of_steps_adds_up_to_the_measured_size)
         }
     }
     CHECK(exact > ROUNDS / 10);
+    map_free(&modes);
     replica_close(&r);
 }
 

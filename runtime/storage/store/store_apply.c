@@ -9,6 +9,7 @@
 #include "apply/apply_int.h"
 #include "base/array.h"
 #include "base/must.h"
+#include "eventual/row.h"
 #include "storage/damage.h"
 #include "storage/rows.h"
 #include "store_int.h"
@@ -578,6 +579,17 @@ const struct txn_change *storage_apply_changes(const struct storage_apply *apply
     return *count > 0 ? txn_batch_changes(apply->steps, &all) + first : NULL;
 }
 
+/* Only for estimates: a COMMAND_CAS carries the rows of namespaces with a merge function, but also any value. */
+static bool is_delete(const struct command *command)
+{
+    struct eventual_row row;
+    if (command->kind == COMMAND_EVENTUAL || command->kind == COMMAND_CAS)
+        return command->value.len == EVENTUAL_ROW_HEAD &&
+               eventual_row_decode(command->value, &row) && row.deleted;
+    return command->kind == COMMAND_RAW_DELETE || command->kind == COMMAND_CAS_DELETE ||
+           (command->kind == COMMAND_ROW && command->deleted);
+}
+
 /* A COMMAND_CLEAR removes an unknown amount. In `shifted` it counts as so much that the region is measured again. */
 #define CLEARED_BYTES (UINT64_C(1) << 36)
 
@@ -585,6 +597,8 @@ struct storage_growth storage_apply_growth(const struct storage_apply *apply, ui
 {
     const struct item *item = item_of(apply, slot);
     struct storage_growth growth = { .bytes = item->growth.bytes,
+                                     .live = item->growth.live,
+                                     .tombstones = item->growth.tombstones,
                                      .keys = item->growth.rows,
                                      .shifted = item->growth.shifted };
     for (uint32_t i = 0; i < item->count; i++) {
@@ -594,6 +608,7 @@ struct storage_growth storage_apply_growth(const struct storage_apply *apply, ui
         if (has_user_key(command)) {
             growth.other_bytes += command->key.len + command->value.len;
             growth.other_commands++;
+            growth.other_deletes += is_delete(command);
         }
     }
     return growth;

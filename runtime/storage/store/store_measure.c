@@ -10,14 +10,17 @@
  *
  *   ##..........##..........##..........####       # read     . skipped */
 #include "base/codec.h"
+#include "base/map.h"
 #include "base/must.h"
+#include "eventual/row.h"
 #include "range.h"
 #include "store_int.h"
+#include "txn/row.h"
 
 enum side { RAW, VERSIONED, TOMBSTONES, SIDES };
 enum { SAMPLES_MAX = 256 };
 enum { STRETCH_DIVISOR = 256 /* of the range */, GAP_STRETCHES = 12 };
-enum { BYTES_PER_CUT_BYTE = 32 << 10 }; /* the cuts of 64 MiB take about 2 KiB of memory */
+enum { CUT_HEAD = 32, BYTES_PER_CUT_BYTE = 32 << 10 }; /* the cuts of 64 MiB take 2 to 3 KiB */
 
 /* Reads the rows of all sides together, in the order of their keys. `keys` and `values` have the next row of each
  * side, if `has` is true for it. */
@@ -27,13 +30,16 @@ struct reader {
     struct engine_iter *iters[SIDES];
     bool has[SIDES];
     struct bytes keys[SIDES], values[SIDES];
+    const struct map *modes; /* may be NULL */
 };
 
 /* A key of the range, with the size and number of its rows on all sides. */
 struct key_size {
     struct bytes key;
-    uint64_t bytes, rows;
+    uint64_t bytes, live, tombstones, rows;
     bool has[SIDES];
+    uint32_t ns;
+    const struct mode *mode; /* of `ns`; NULL: not known */
 };
 
 static err_t read_next_row(struct reader *reader, unsigned side, struct err *e)
@@ -51,11 +57,11 @@ static const struct range_part *part_of(const struct range *range, unsigned side
 }
 
 static err_t reader_open(struct storage *store, const struct storage_range *keys,
-                         struct reader *reader, struct err *e)
+                         const struct map *modes, struct reader *reader, struct err *e)
 {
     struct range range = { 0 };
     err_t rc = range_init(&range, keys, e);
-    *reader = (struct reader){ .ops = store->ops };
+    *reader = (struct reader){ .ops = store->ops, .modes = modes };
     for (unsigned side = 0; side < SIDES && rc == ERR_OK; side++) {
         const struct range_part *part = part_of(&range, side);
         rc = store->ops->scan_at(store->engine, /* snapshot */ NULL, part->family, part->start,
@@ -83,7 +89,36 @@ static uint64_t user_bytes(const struct reader *reader, unsigned side)
     return all > head ? all - head : 0;
 }
 
-/* Sets `ret` to the next key and its sizes; `ret->key` points into `key`. `*end`: there are no more keys. */
+/* Adds the current row of a side to the sizes of its key. A row that is malformed counts as live. */
+static void add_row(const struct reader *reader, unsigned side, struct key_size *size)
+{
+    enum mode_kind kind = size->mode != NULL ? size->mode->kind : MODE_UNKNOWN;
+    uint64_t bytes = user_bytes(reader, side), version;
+    struct bytes value;
+    struct txn_row txn;
+    struct eventual_row eventual;
+    bool is_versioned = side == VERSIONED && size->key.len > LAYOUT_KEY_HEAD &&
+                        layout_take_cas_value(reader->values[side], &version, &value) == ERR_OK;
+    size_t key_len = is_versioned ? size->key.len - LAYOUT_KEY_HEAD : 0;
+    size->bytes += bytes;
+    size->rows += side != TOMBSTONES;
+    size->has[side] = true;
+    if (side == TOMBSTONES) {
+        size->tombstones += bytes;
+    } else if (kind == MODE_TXN && is_versioned && txn_row_decode(version, value, &txn)) {
+        size->live += txn_row_live_bytes(&txn, key_len);
+        size->tombstones += size->live == 0 ? txn_row_bytes(&txn, key_len) : 0;
+    } else if (kind == MODE_EVENTUAL && is_versioned &&
+               eventual_row_decode_stored(size->mode->merges, version, value, &eventual)) {
+        size->live += eventual.deleted ? 0 : key_len + eventual.value.len;
+        size->tombstones += eventual.deleted ? bytes : 0;
+    } else if (kind != MODE_TXN || side != RAW) { /* a side row repeats a versioned one */
+        size->live += bytes;
+    }
+}
+
+/* Sets `ret` to the next key and its sizes; `ret->key` points into `key`. Before, `ret` is zero or has the last key.
+ * `*end`: there are no more keys. */
 static err_t read_next_key(struct reader *reader, struct buf *key, struct key_size *ret, bool *end,
                            struct err *e)
 {
@@ -98,13 +133,14 @@ static err_t read_next_key(struct reader *reader, struct buf *key, struct key_si
     err_t rc = buf_append(key, *lowest);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory for a key");
-    *ret = (struct key_size){ .key = buf_bytes(key) };
+    uint32_t ns = key->len >= LAYOUT_KEY_HEAD ? load_u32_be(key->data) : 0;
+    const struct mode *mode =
+        ns == ret->ns || reader->modes == NULL ? ret->mode : map_get_u64(reader->modes, ns);
+    *ret = (struct key_size){ .key = buf_bytes(key), .ns = ns, .mode = mode };
     for (unsigned side = 0; side < SIDES && rc == ERR_OK; side++) {
         if (!reader->has[side] || !bytes_equal(reader->keys[side], ret->key))
             continue;
-        ret->bytes += user_bytes(reader, side);
-        ret->has[side] = true;
-        ret->rows += side != TOMBSTONES;
+        add_row(reader, side, ret);
         rc = read_next_row(reader, side, e);
     }
     return rc;
@@ -115,9 +151,9 @@ err_t storage_each_key(struct storage *store, const struct storage_range *range,
                        void *user, struct err *e)
 {
     struct reader reader;
-    struct key_size next;
+    struct key_size next = { 0 };
     struct buf key = { 0 };
-    err_t rc = reader_open(store, range, &reader, e);
+    err_t rc = reader_open(store, range, /* modes */ NULL, &reader, e);
     for (bool end = false; rc == ERR_OK && !end;) {
         rc = read_next_key(&reader, &key, &next, &end, e);
         if (rc == ERR_OK && !end)
@@ -134,7 +170,7 @@ err_t storage_each_key(struct storage *store, const struct storage_range *range,
 struct samples {
     struct sample {
         struct buf key;
-        uint64_t bytes_before, keys_before; /* size and number of the rows before this key */
+        struct storage_cut before; /* the rows before this key */
     } at[SAMPLES_MAX];
     unsigned count;
     /* a new sample must be at least this many bytes after the last one */
@@ -153,7 +189,7 @@ static void drop_every_other(struct samples *samples)
             buf_free(&from.key);
     }
     samples->count = SAMPLES_MAX / 2;
-    samples->spacing = samples->at[samples->count - 1].bytes_before / samples->count;
+    samples->spacing = samples->at[samples->count - 1].before.bytes / samples->count;
 }
 
 /* Adds the key as a sample, unless the last one is closer than `samples->spacing`. `before`: all rows before the
@@ -164,11 +200,10 @@ static err_t add_sample(struct samples *samples, struct bytes key,
     if (samples->count == SAMPLES_MAX)
         drop_every_other(samples);
     if (samples->count > 0 &&
-        before->bytes - samples->at[samples->count - 1].bytes_before < samples->spacing)
+        before->bytes - samples->at[samples->count - 1].before.bytes < samples->spacing)
         return ERR_OK;
     struct sample *next = &samples->at[samples->count++];
-    next->bytes_before = before->bytes;
-    next->keys_before = before->keys;
+    next->before = storage_size_end(before);
     return buf_append(&next->key, key);
 }
 
@@ -178,12 +213,13 @@ static void choose_cuts(struct samples *samples, struct storage_size *size)
 {
     unsigned middle = 1;
     uint64_t last = 0;
-    while (middle + 1 < samples->count && samples->at[middle + 1].bytes_before <= size->bytes / 2)
+    while (middle + 1 < samples->count && samples->at[middle + 1].before.bytes <= size->bytes / 2)
         middle++;
     for (unsigned i = 1; i < samples->count; i++) {
         const struct sample *s = &samples->at[i];
-        struct storage_cut cut = { buf_bytes(&s->key), s->bytes_before, s->keys_before };
-        bool is_far = cut.bytes - last >= (sizeof cut + cut.key.len) * BYTES_PER_CUT_BYTE;
+        struct storage_cut cut = s->before;
+        cut.key = buf_bytes(&s->key);
+        bool is_far = cut.bytes - last >= (CUT_HEAD + cut.key.len) * BYTES_PER_CUT_BYTE;
         if (is_far || (i == middle && last > 0)) {
             storage_size_add_cut(size, cut);
             last = cut.bytes;
@@ -247,6 +283,7 @@ static uint64_t find_gap(struct storage *store, struct bytes start, uint64_t mos
 struct measurement {
     struct storage *store;
     const struct storage_range *range;
+    const struct map *modes;
     struct reader reader;
     struct samples samples;
     struct storage_size sum;
@@ -261,8 +298,8 @@ static err_t skip_gap(struct measurement *m, struct bytes key, bool *skipped, st
 {
     struct storage_range rest = *m->range;
     struct buf end = { 0 };
-    uint64_t bytes = m->sum.bytes - m->stretch.bytes_before,
-             keys = m->sum.keys - m->stretch.keys_before;
+    const struct storage_cut *before = &m->stretch.before;
+    uint64_t bytes = m->sum.bytes - before->bytes, keys = m->sum.keys - before->keys;
     uint64_t in_files = file_bytes(m->store, buf_bytes(&m->stretch.key), key),
              most = in_files * GAP_STRETCHES * m->stretch_bytes / bytes, gap = 0;
     if (in_files > m->stretch_bytes / 4 && most > in_files &&
@@ -275,12 +312,24 @@ static err_t skip_gap(struct measurement *m, struct bytes key, bool *skipped, st
         return ERR_OK;
     }
     m->sum.bytes += bytes * gap / in_files;
+    m->sum.live += (m->sum.live - before->live) * gap / in_files;
+    m->sum.tombstones += (m->sum.tombstones - before->tombstones) * gap / in_files;
     m->sum.keys += (keys * gap + in_files / 2) / in_files;
     m->sum.is_sampled = true;
     buf_free(&m->stretch.key);
-    m->stretch = (struct sample){ end, m->sum.bytes, m->sum.keys };
+    m->stretch = (struct sample){ end, storage_size_end(&m->sum) };
     reader_close(&m->reader);
-    return reader_open(m->store, &rest, &m->reader, e);
+    return reader_open(m->store, &rest, m->modes, &m->reader, e);
+}
+
+static void add_key(struct measurement *m, const struct key_size *size)
+{
+    m->sum.bytes += size->bytes;
+    m->sum.live += size->live;
+    m->sum.tombstones += size->tombstones;
+    m->sum.keys += size->rows;
+    if (m->modes != NULL && size->mode == NULL && size->has[VERSIONED])
+        m->sum.unknown_ns = size->ns;
 }
 
 /* Sets `m->sum` to the number and size of the rows, and `m->samples` to a sample of their keys. */
@@ -289,7 +338,7 @@ static err_t measure_rows(struct measurement *m, struct err *e)
     struct env_pace pace = store_pace(m->store);
     struct key_size key_size = { 0 };
     struct buf key = { 0 };
-    err_t rc = reader_open(m->store, m->range, &m->reader, e);
+    err_t rc = reader_open(m->store, m->range, m->modes, &m->reader, e);
     must_append(&m->stretch.key, m->range->start);
     while (rc == ERR_OK) {
         bool end = false, skipped = false;
@@ -303,8 +352,8 @@ static err_t measure_rows(struct measurement *m, struct err *e)
             m->stretch_end = m->sum.bytes + m->stretch_bytes;
         }
         env_pace(&pace, key_size.bytes, ENV_SLOWDOWN_MAX);
-        m->sum.bytes += skipped ? 0 : key_size.bytes;
-        m->sum.keys += skipped ? 0 : key_size.rows;
+        if (!skipped)
+            add_key(m, &key_size);
     }
     reader_close(&m->reader);
     buf_free(&m->stretch.key);
@@ -314,10 +363,15 @@ static err_t measure_rows(struct measurement *m, struct err *e)
 }
 
 static err_t measure(struct storage *store, const struct storage_range *range,
-                     uint64_t stretch_bytes, struct storage_size *ret, struct err *e)
+                     const struct map *modes, uint64_t stretch_bytes, struct storage_size *ret,
+                     struct err *e)
 {
-    struct measurement m = { store, range, .samples.spacing = stretch_bytes,
-                             .stretch_bytes = stretch_bytes, .stretch_end = stretch_bytes };
+    struct measurement m = { store,
+                             range,
+                             modes,
+                             .samples.spacing = stretch_bytes,
+                             .stretch_bytes = stretch_bytes,
+                             .stretch_end = stretch_bytes };
     err_t rc = storage_health(store, e);
     if (rc == ERR_OK)
         rc = measure_rows(&m, e);
@@ -333,21 +387,23 @@ static err_t measure(struct storage *store, const struct storage_range *range,
 err_t storage_measure(struct storage *store, const struct storage_range *range,
                       struct storage_size *ret, struct err *e)
 {
-    return measure(store, range, /* stretch_bytes */ 0, ret, e);
+    return measure(store, range, /* modes */ NULL, /* stretch_bytes */ 0, ret, e);
 }
 
 /* A gap may differ from its stretch: by deleted rows, by compression, or by rows that are in no file yet. */
-err_t storage_estimate(struct storage *store, const struct storage_range *range, uint64_t expected,
-                       struct storage_size *ret, struct err *e)
+err_t storage_estimate(struct storage *store, const struct storage_range *range,
+                       const struct map *modes, uint64_t expected, struct storage_size *ret,
+                       struct err *e)
 {
     struct storage_size size = { 0 };
-    err_t rc = measure(store, range, expected / STRETCH_DIVISOR, &size, e);
+    err_t rc = measure(store, range, modes, expected / STRETCH_DIVISOR, &size, e);
     uint64_t off = size.bytes > expected ? size.bytes - expected : expected - size.bytes;
     if (rc != ERR_OK)
         return rc;
-    if (size.middle.len == 0 || (size.is_sampled && off > expected / 8)) {
+    if ((expected > 0 && size.middle.len == 0) ||
+        (size.is_sampled && (off > expected / 8 || storage_size_is_mostly_tombstones(&size)))) {
         storage_size_free(&size);
-        return storage_measure(store, range, ret, e);
+        return measure(store, range, modes, /* stretch_bytes */ 0, ret, e);
     }
     *ret = size;
     return ERR_OK;
