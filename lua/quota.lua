@@ -16,6 +16,8 @@ local quota = {
     warn = { type = 'number', default = 0.8, min = 0.1, max = 1, doc = 'an alert is raised from this fraction of a limit on' },
     resume = { type = 'number', default = 0.95, min = 0.1, max = 1,
       doc = 'a full namespace takes writes again below this fraction of its bytes' },
+    tombstones = { type = 'number', default = 1, min = 0.01, max = 1e6,
+      doc = 'an alert is raised when the tombstones of a namespace reach this multiple of its limit of bytes' },
     floor = { type = 'number', default = 1, min = 0.001, max = 1,
       doc = 'each store gets at least this fraction of an even share of a rate' },
   },

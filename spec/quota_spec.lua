@@ -120,6 +120,20 @@ describe('a limit of bytes', function()
     assert.same({ false, true, true, true, false, false }, seen)
   end)
 
+  it('leaves tombstones out, and warns of them with the advice for the mode', function()
+    local c = shop 'bytes = 1000'
+    c.namespaces.shop.tombstones = 999
+    assert.is_false(is_full_at(c, 100))
+    assert.same({ 100, 999, {} }, { c:row('shop').used_bytes, c:row('shop').tombstone_bytes, c:alerts() })
+    c.namespaces.shop.tombstones = 1000
+    for mode, advice in pairs { strong = 'kv dump', eventual = 'kv dump', ['txn:600'] = 'retention', ['redis:600'] = 'retention' } do
+      c.namespaces.shop.mode = mode
+      assert.is_false(is_full_at(c, 100))
+      says('of tombstones', c:alerts()[1])
+      says(advice, c:alerts('help')[1])
+    end
+  end)
+
   it("never counts a neighbour's bytes, and warns while it cannot count its own", function()
     local c = tenants.new({ ['quotas/shop.lua'] = "return { namespace = 'shop', bytes = 1000 }" }, { 'blog', 'shop', 'wiki' })
     c.holds_splits, c.namespaces.blog.bytes, c.namespaces.wiki.bytes = true, 1e9, 1e9

@@ -41,7 +41,7 @@ end
 -- Creates a namespace. It begins in the last region.
 function tenants:create(name)
   self.last_id = self.last_id + 1
-  self.namespaces[name] = { id = self.last_id, name = name, bytes = 0, offered = {} }
+  self.namespaces[name] = { id = self.last_id, name = name, mode = 'strong', bytes = 0, tombstones = 0, offered = {} }
 end
 
 -- Returns a cluster whose namespaces share one region, which store 1 leads. `stores`: their number, by default 3.
@@ -77,10 +77,15 @@ local function regions_of(self, from, to)
   for i, start_key in ipairs(self.starts) do
     local end_key = self.starts[i + 1]
     if start_key < to and (end_key or to) > from then
-      local region = { start_key = start_key, end_key = end_key or keys.INF, leader = u64(1), bytes = 0, measured = self.measured }
+      local region = { start_key = start_key, end_key = end_key or keys.INF, leader = u64(1), measured = self.measured,
+        bytes = 0, overhead_bytes = 0, tombstone_bytes = 0 }
       for _, namespace in pairs(self.namespaces) do
         local key = first_key(namespace.id)
-        if key >= start_key and key < (end_key or '\255') then region.bytes = region.bytes + namespace.bytes end
+        if key >= start_key and key < (end_key or '\255') then
+          region.bytes = region.bytes + namespace.bytes + namespace.tombstones
+          region.tombstone_bytes = region.tombstone_bytes + namespace.tombstones
+          region.overhead_bytes = region.tombstone_bytes
+        end
       end
       table.insert(regions, region)
     end
@@ -176,10 +181,10 @@ function tenants:run(seconds)
 end
 
 -- Returns the alerts of the quotas, as 'SEVERITY: TEXT'.
-function tenants:alerts()
+function tenants:alerts(field)
   local texts = {}
   local alerts = require 'lib.alerts'(nil, function() return {}, { rules = { quotas = self.report } } end, function(_, map) return map end)
-  for i, alert in ipairs(alerts) do texts[i] = alert.severity .. ': ' .. alert.text end
+  for i, alert in ipairs(alerts) do texts[i] = alert.severity .. ': ' .. alert[field or 'text'] end
   return texts
 end
 

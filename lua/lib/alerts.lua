@@ -343,6 +343,13 @@ local function check_quota(add, row, report)
     add('warning', ('Namespace %s is nearly full%s.'):format(name, bytes), 'At the limit it refuses writes. Delete keys, or ' .. raise,
       'quota list')
   end
+  if row.bytes and (row.tombstone_bytes or 0) >= (report.tombstones or 1) * row.bytes then
+    add('warning', ('Namespace %s has %s of tombstones, which its limit of %s does not count.'):format(name, size(row.tombstone_bytes),
+      size(row.bytes)), row.keeps_tombstones
+      and 'They stay until it is dropped. Stop its writers, save it with `kv dump`, drop and create it, and `kv load` the dump. '
+        .. 'The mode txn removes tombstones by itself:'
+      or ('They go when its retention has passed. To have fewer, lower ops_per_s in %s:'):format(row.file), 'quota list')
+  end
   if row.is_limited or is_near 'ops_per_s' or is_near 'cores' then
     local text = row.is_limited and 'Namespace %s is at its rate, so requests wait or are refused: it uses %s.'
       or 'Namespace %s is near its rate: it uses %s.'

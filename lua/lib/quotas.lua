@@ -21,7 +21,8 @@ local quotas = {}
 
 local QUOTAS_VERSION = 7 -- of the cluster
 local UNHEARD_MS = 10000 -- a new PD leader waits at most this long for the first heartbeat of each store
-local NO_SIZE = { bytes = 0, most = math.huge, leaders = {}, boundaries = {} }
+local SWEEPS = { txn = true, redis = true } -- the modes that remove their tombstones
+local NO_SIZE = { bytes = 0, tombstones = 0, most = math.huge, leaders = {}, boundaries = {} }
 
 ---@class kv.QuotaTable
 ---@field namespaces? (kv.Limits|{ id: integer, name: string, is_full: boolean? })[]
@@ -38,6 +39,7 @@ local NO_SIZE = { bytes = 0, most = math.huge, leaders = {}, boundaries = {} }
 ---@field sources kv.Sources
 ---@field limits kv.Limits
 ---@field size kv.Size
+---@field keeps_tombstones? boolean  its mode never removes them
 ---@field shared_ms? number  since when it shares a region with other namespaces
 
 ---@class kv.QuotaSurvey
@@ -118,7 +120,10 @@ local function take_survey(view, question)
     local id, sources = namespace.id, known[name]
     if sources == nil then sources = limits.sources(loaded, 'namespace', name) or false end
     new.sources[name] = sources
-    if sources then new.namespaces[id] = survey_namespace(view, calls, name, id, sources, in_force[id] or {}) end
+    if sources then
+      new.namespaces[id] = survey_namespace(view, calls, name, id, sources, in_force[id] or {})
+      new.namespaces[id].keeps_tombstones = not SWEEPS[(namespace.mode or ''):match '^%a*']
+    end
   end
   local users_in_force = by('name', question.in_force.users)
   for name in pairs(loaded.user) do

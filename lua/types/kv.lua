@@ -29,6 +29,8 @@ keys = {}
 ---@field start_key string
 ---@field end_key string|userdata keys.INF: no end
 ---@field bytes number
+---@field overhead_bytes number the part of `bytes` that is not live keys and values
+---@field tombstone_bytes number the part of that in tombstones
 ---@field keys number
 ---@field measured boolean `bytes` and `keys` were counted for the present range; false: they are estimates
 ---@field next? kv.U64 id of the right neighbour, which begins at `end_key`

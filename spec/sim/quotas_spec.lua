@@ -6,9 +6,9 @@ after_each(function() c:close() end)
 
 local function shop() return c:quotas().namespaces.shop or {} end
 
-local function start(limits)
+local function start(limits, options)
   c = sim.cluster { quotas = { shop = ("return { namespace = 'shop', %s }"):format(limits) } }
-  for _, name in ipairs { 'blog', 'shop', 'wiki' } do c:namespace(name) end
+  for _, name in ipairs { 'blog', 'shop', 'wiki' } do c:namespace(name, options) end
   c:wait(function() return #c:regions() == 3 and shop().used_bytes end, 60, 'shop is split off')
 end
 
@@ -29,6 +29,38 @@ describe('a quota', function()
     c:run(2)
     c:put('a', '1', 'shop')
   end)
+
+  for _, options in ipairs { { mode = 'strong' }, { mode = 'txn:3600' } } do
+    it('is never filled by a queue, and counts its live bytes through changes of regions: ' .. options.mode, function()
+      start("bytes = '100KiB'", options)
+      local function job(i) return ('job%04d'):format(i) .. ('.'):rep(993) end
+      for i = 1, 300 do
+        c:put(job(i), 'send', 'shop')
+        if i > 5 then c:delete(job(i - 5), 'shop') end
+        c:run(0.05)
+        assert.is_false(shop().is_full)
+      end
+      local function expect(jobs)
+        c:run(40)
+        assert.equal(jobs * 1004, shop().used_bytes)
+        assert.equal(options.mode ~= 'strong', shop().tombstone_bytes > 295000)
+      end
+      expect(5)
+      c:split(job(298), 'shop')
+      expect(5)
+      for store = 1, 3 do
+        c:kill(store)
+        c:run(10)
+        c:delete(job(295 + store), 'shop')
+        c:start(store)
+        expect(5 - store)
+      end
+      local left, right = unpack(c:regions('', 'shop'))
+      if left.leader ~= right.leader then c:ask('region.transfer', { id = right.id, store = left.leader }) end
+      c:wait(function() return (pcall(c.admin, c, 'region.merge', { id = left.id })) end, 30, 'the halves are merged')
+      expect(2)
+    end)
+  end
 
   it('still makes a namespace full, and frees it, while the table of limits overflows', function()
     start "bytes = '100KiB'"

@@ -215,6 +215,34 @@ done
 until_does native kv put -n small-keys c 1
 until_says OK redis -n 1 set c 1
 
+case_of 'deleted keys do not count in any mode, and operators see their tombstones'
+echo "return { namespace = 'gone-*', bytes = '200KiB' }" >"$tmp/policy/quotas/gone.lua"
+{ echo key,value; seq -f "job/%03g/$(printf '%03000d' 0),1" 100; } >"$tmp/jobs.csv"
+run 0 "$f" namespace create gone-strong
+run 0 "$f" namespace create gone-txn --mode txn
+run 0 "$f" namespace create gone-eventual --mode eventual
+run 0 "$f" namespace create gone-merged --mode eventual --merge max
+run 0 "$f" kv load -n gone-strong --cas "$tmp/jobs.csv"
+for name in txn eventual merged; do run 0 "$f" kv load -n gone-$name "$tmp/jobs.csv"; done
+for name in strong txn eventual merged; do run 0 "$f" kv put -n gone-$name kept 12; done
+push
+for name in strong txn eventual merged; do until_says true quota gone-$name .is_full; done
+run 0 "$f" kv delete -n gone-strong --cas --prefix job/
+for name in txn eventual merged; do run 0 "$f" kv delete -n gone-$name --prefix job/; done
+for name in strong txn eventual merged; do
+    until_says true quota gone-$name '.used_bytes == 6 and .tombstone_bytes > 300000 and .state == "ok"'
+done
+until_says 'Namespace gone-eventual has' "$f" cluster alerts
+says 'kv dump'
+until_says 'flotilla_quota_tombstone_bytes{namespace="gone-strong"} 301600' all_metrics
+
+case_of 'a dump and a load get rid of tombstones'
+"$f" kv dump -n gone-strong >"$tmp/dump"
+run 0 "$f" namespace drop gone-strong --yes
+until_does "$f" namespace create gone-strong
+run 0 "$f" kv load -n gone-strong "$tmp/dump"
+until_says true quota gone-strong '.used_bytes == 6 and .tombstone_bytes == 0'
+
 case_of 'a rollback removes the quotas'
 run 0 "$f" policy rollback --to 0
 until_does native kv put -n slow-keys a 1 --timeout 300

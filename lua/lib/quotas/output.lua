@@ -92,6 +92,7 @@ end
 ---@field users? { user: string, file: string, connections: integer?, used_connections: integer }[]
 ---@field warn? number  the fraction of a limit from which an alert is raised
 ---@field resume? number  the fraction of its bytes below which a full namespace takes writes again
+---@field tombstones? number  the multiple of its bytes from which the tombstones of a namespace raise an alert
 ---@field warnings? string[]
 ---@field error? string  of a function, whose last result stays in force
 
@@ -101,6 +102,8 @@ end
 ---@field weight? number
 ---@field bytes? number
 ---@field used_bytes? number  nil: not known yet
+---@field tombstone_bytes? number  the same; they are not among `used_bytes`
+---@field keeps_tombstones? true  its mode never removes them
 ---@field is_full boolean
 ---@field ops_per_s? number
 ---@field used_ops_per_s number
@@ -125,12 +128,13 @@ local function rounded(x, step) return math.floor(x / step + 0.5) / (1 / step) e
 ---@return kv.QuotaReport
 function output.report(survey, tenants, decisions, connections, params)
   local report = { namespaces = {}, users = survey.users, warn = params.warn, resume = params.resume,
-    warnings = survey.warnings, error = survey.errors[1] }
+    tombstones = params.tombstones, warnings = survey.warnings, error = survey.errors[1] }
   for i, tenant in ipairs(tenants) do
     local known, decision = survey.namespaces[tenant.id], decisions[tenant.id]
     local used = decision.used
     report.namespaces[i] = { namespace = tenant.name, file = known and output.file_of(known.sources, decision.is_full) or nil,
       weight = decision.weight, bytes = tenant.limits.bytes, used_bytes = used.bytes, is_full = decision.is_full,
+      tombstone_bytes = used.bytes and tenant.size.tombstones, keeps_tombstones = known and known.keeps_tombstones or nil,
       ops_per_s = decision.ops_per_s and decision.ops_per_s.rate, used_ops_per_s = rounded(used.ops_per_s, 0.1),
       cores = decision.cores and decision.cores.rate, used_cores = rounded(used.cores, 0.001),
       refused_per_s = rounded(used.refused_per_s, 0.1), is_limited = decision.limited_ms ~= nil,

@@ -7,9 +7,9 @@ local args = require 'lib.args'
 local DAYS_MAX = 30 -- of a throttle
 local THROTTLED = { 'ops_per_s', 'cores', 'weight' }
 local NEAR = 0.8 -- the default of the parameter quota.warn
-local TEXT_COLUMNS = 'namespace state bytes ops_per_s cores weight refused_per_s limited_by'
+local TEXT_COLUMNS = 'namespace state bytes tombstones ops_per_s cores weight refused_per_s limited_by'
 local RAW_COLUMNS = { 'namespace', 'state', 'used_bytes', 'bytes', 'used_ops_per_s', 'ops_per_s', 'used_cores', 'cores', 'weight',
-  'refused_per_s', 'file' }
+  'refused_per_s', 'file', 'tombstone_bytes' }
 
 ---@class kv.Throttle what `flotilla namespace limit` has set
 ---@field id integer
@@ -106,6 +106,7 @@ local function as_text(cli, row)
   return cli.record(TEXT_COLUMNS, {
     namespace = row.namespace, state = row.state, bytes = use_of(row, 'bytes', cli.size), ops_per_s = use_of(row, 'ops_per_s', amount),
     cores = use_of(row, 'cores', amount), weight = row.weight, refused_per_s = row.refused_per_s, limited_by = table.concat(sources, '; '),
+    tombstones = row.tombstone_bytes and cli.size(row.tombstone_bytes) or '?',
   })
 end
 
@@ -237,11 +238,12 @@ For a lasting limit, add a file to quotas/ in the policy folder.
       summary = 'show quotas and throttles, with use beside limit', run = show_list,
       detail = [[
 state: ok; near a limit; limited, if requests wait or are refused for a rate or for connections; full, if writes are refused.
-Rates are means of the last seconds, for the whole cluster. Bytes are those of one replica; ? means not measured yet.
+Rates are means of the last seconds, for the whole cluster. Bytes are the live keys and values of one replica; ? means not
+measured yet. Tombstones are what deleted keys leave behind: they take disk space, but do not count towards the limit.
 Connections are those of the node that has the most. Without -n it shows all namespaces and users that have a limit.
 
 -o raw has only the namespaces, with the columns namespace, state, used_bytes, bytes, used_ops_per_s, ops_per_s, used_cores,
-cores, weight, refused_per_s and file.
+cores, weight, refused_per_s, file and tombstone_bytes.
 ]],
       examples = { 'flotilla quota list', 'flotilla quota list -n shop -o json' },
     },

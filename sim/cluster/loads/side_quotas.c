@@ -4,11 +4,15 @@
  * 2. Each kind of request gets its rate, not much more and not much less. The neighbour is never refused meanwhile.
  * 3. A throttle lowers a rate, and ends by itself. Stores that all have requests share one rate.
  * 4. A full namespace refuses what grows, and that has no effect. It accepts what shrinks, and renewals of leases.
+ * 5. The size that the PD leader counts rises with new keys, and falls with their deletes although tombstones stay.
  *
  * With the Lua policies the load only throttles, because they publish their own table. They then give the whole rate to
  * the store that has the requests, and divide it if all have some. Without them, each store has an equal part. */
 #include "side_int.h"
 
+#include <math.h>
+
+#include "base/codec.h"
 #include "base/must.h"
 #include "base/txn_wire.h"
 #include "command.h"
@@ -397,6 +401,63 @@ static void check_full(struct quotas_load *q)
     expect(q, DEFAULT, DELETE, "q", "", ERR_OK);
 }
 
+/* Returns the live bytes of the regions with keys of the tenant; -1: they are not known. */
+static double counted_bytes(struct quotas_load *q)
+{
+    unsigned node;
+    uint8_t start[4], end[4];
+    struct pd *pd = side_find_pd(q->load.cluster, &node);
+    struct pd_view view = { 0 };
+    double bytes = 0;
+    if (pd == NULL || pd_get_view(pd, &view, NULL) != ERR_OK || view.region_count == 0)
+        return -1;
+    store_u32_be(start, TENANT);
+    store_u32_be(end, TENANT + 1);
+    for (const struct pd_region_view *r = view.regions; r < view.regions + view.region_count; r++) {
+        if (bytes_compare(r->start_key, bytes_from(end, sizeof end)) >= 0 ||
+            (!r->end_unbounded && bytes_compare(r->end_key, bytes_from(start, sizeof start)) <= 0))
+            continue;
+        if (!r->measured)
+            return -1;
+        bytes += (double)(r->approx_bytes - r->overhead_bytes);
+    }
+    return bytes;
+}
+
+/* Puts or deletes long keys, whose tombstones are as large as they are. Returns how the count has changed, as a part of
+ * their size. */
+static double count_change(struct quotas_load *q, enum kind kind)
+{
+    enum { KEYS = 16, KEY_BYTES = 1000 };
+    char key[KEY_BYTES + 1];
+    double before = counted_bytes(q), change = 0;
+    for (unsigned i = 0; i < KEYS; i++) {
+        snprintf(key, sizeof key, "qlong%0*u", KEY_BYTES - 5, i);
+        expect(q, TENANT, kind, key, "more", ERR_OK);
+    }
+    for (unsigned i = 0; i < 10 && before >= 0 && fabs(change) < 0.8; i++) {
+        sim_cluster_run(q->load.cluster, SECOND);
+        double now = counted_bytes(q);
+        change = now >= 0 ? (now - before) / (KEYS * KEY_BYTES) : 0;
+    }
+    return change;
+}
+
+/* The regions may have keys of other loads, and may be split or merged meanwhile. So one of several tries must fit. */
+static void check_size(struct quotas_load *q)
+{
+    double put = 0, deleted = 0;
+    for (unsigned tries = 0; tries < 2 * TRIES;
+         tries++, sim_cluster_run(q->load.cluster, 5 * SECOND)) {
+        put = count_change(q, PUT);
+        deleted = count_change(q, DELETE);
+        if (fabs(put - 1) < 0.2 && fabs(deleted + 1) < 0.2)
+            return;
+    }
+    side_fail(&q->load, "new keys change the counted size by %.2f of theirs, and deletes by %.2f",
+              put, deleted);
+}
+
 static void check_restart(struct quotas_load *q)
 {
     struct sim_cluster *c = q->load.cluster;
@@ -437,6 +498,7 @@ static void finish(struct side_load *load)
     }
     check_throttle(q, per_s, shares);
     check_cores(q, shares);
+    check_size(q);
     if (has_policies(load)) {
         check_spread(q, 2 * per_s);
         return;

@@ -32,7 +32,8 @@ MOMENTS = 10
 FAULTS_END, LOAD_ENDS = 0.8, 0.96  # as shares of the run
 MIXED_SHARE = 0.004  # for each step of an upgrade
 TENANTS_ALERTS = {
-    "NamespaceFull@*", "NamespaceFills@*", "NamespaceNearRate@*", "RequestsRefused@*"}
+    "NamespaceFull@*", "NamespaceFills@*", "NamespaceNearRate@*", "NamespaceTombstones@*",
+    "RequestsRefused@*"}
 TOLD_TO_STOP = 130  # the exit code of `backup follow` and `restore --follow`
 
 
