@@ -53,7 +53,7 @@ def draw(seed: int, settings: list[str]) -> Draw:
 
     rows = pick({1000: 5, 10_000: 8, 60_000: 5, 200_000: 2, 1_000_000: 1}) // nodes
     row_bytes = min(max(100, (room_mib - log_mib) * MIB // rows), 1_000_000)
-    key_bytes = min(pick({16: 2, 44: 2, 200: 1, 1000: 2, 4000: 2}), row_bytes * 2 // 3)
+    key_bytes = min(pick({16: 2, 44: 2, 200: 1, 1000: 2, 3900: 2}), row_bytes * 2 // 3)
     mode = pick({"strong": 9, "txn --retention 5s": 5, "txn": 2, "redis": 3, "hash": 2,
                  "eventual": 1})
 

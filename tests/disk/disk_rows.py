@@ -15,6 +15,11 @@ from waiting import Failure, require
 REQUEST_SECONDS = 20
 
 
+def batch_length(row_bytes: int) -> int:
+    """A batch must fit into the smallest segment of the log."""
+    return min(max(1, 900_000 // row_bytes), 1000)
+
+
 class Rows:
     """A key has one value for good: a part of `noise`, which does not compress."""
 
@@ -22,7 +27,7 @@ class Rows:
         self.draw, self.db, self.random = draw, db, random
         self.noise = random.randbytes(2 * MIB)
         self.row_bytes = draw.key_bytes + draw.value_bytes
-        self.batch_rows = min(1000, MIB // self.row_bytes)
+        self.batch_rows = batch_length(self.row_bytes)
         self.drawn = 0
         self.unsent: list[bytes] = []  # the next batch, or its keys that were not acknowledged
         self.stored: dict[bytes, float] = {}  # acknowledged keys, with their earliest expiry

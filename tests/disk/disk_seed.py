@@ -30,7 +30,7 @@ from typing import TypeVar
 import flotilla
 from disk_draw import MIB, Draw, Round, draw
 from disk_nodes import new_nodes, run
-from disk_rows import REQUEST_SECONDS, RedisRows, Rows
+from disk_rows import REQUEST_SECONDS, RedisRows, Rows, batch_length
 from stores import Process
 from waiting import LONG_PATIENCE_SECONDS, PATIENCE_SECONDS, PROGRAM, Failure, require
 
@@ -175,7 +175,7 @@ class Seed:
         keys, as_range = sorted(self.rows.stored), plan.frees != "every second key"
         if plan.frees != "all keys":
             keys = keys[:len(keys) * 2 // 3 + 1] if as_range else keys[::2]
-        step = len(keys) // 4 + 1 if as_range else min(1000, MIB // self.draw.key_bytes)
+        step = len(keys) // 4 + 1 if as_range else batch_length(self.draw.key_bytes)
         parts = [keys[start:start + step] for start in range(0, len(keys), step)]
         unlucky = self.random.choice(parts) if plan.when == "freeing" else None
         for part in parts:
