@@ -16,7 +16,7 @@
 # alternately, TURNS (4) times for SECONDS_EACH (1). All this is done CLUSTERS (2) times, with new clusters. A row has
 # geometric means, and the 95 % confidence interval of the ratio.
 #
-# ROWS is a regular expression that selects rows. RELEASED names the other program; without it, release 0.6 is built once.
+# ROWS is a regular expression that selects rows. RELEASED names the other program; without it, the last release is built once.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 # shellcheck source=../scripts/lib.sh
@@ -31,7 +31,7 @@ current=$flotilla released=${RELEASED:-} bin=$(dirname "$flotilla")
 parts=(keys txn calls redis regions values cpu delays)
 for part; do [[ " ${parts[*]} " = *" $part "* ]] || die "unknown part \"$part\" (${parts[*]})"; done
 [ $# = 0 ] || parts=("$@")
-[ -n "$released" ] || build_released 0.6
+[ -n "$released" ] || build_released "$(last_release)"
 keys=64000 regions=64 jobs=1500 each=${SECONDS_EACH:-1} order=(released current)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
 declare -A program=([released]=$released [current]=$current)
@@ -184,7 +184,7 @@ requests() { counting "$2" redis "$@"; }
 waiting() { counting 1 sleep "$cpu_each"; }
 settle() { wait_until_idle 1; }
 
-# cpu_row NAME GOAL LOAD...: a turn lasts until both clusters are idle again, so it has their drains, flushes and compactions.
+# cpu_row NAME LOAD...: a turn lasts until both clusters are idle again, so it has their drains, flushes and compactions.
 cpu_row() {
     local turn name
     local -A ticks count
@@ -192,12 +192,12 @@ cpu_row() {
     for ((turn = 0; turn < ${TURNS:-4}; turn++)); do
         for name in "${order[@]}"; do
             ticks[$name]=$(on "$name" cpu_ticks)
-            count[$name]=$(on "$name" "${@:3}") || die "the load has failed: $1, $name"
-            [ "$3" = waiting ] || on "$name" settle
+            count[$name]=$(on "$name" "${@:2}") || die "the load has failed: $1, $name"
+            [ "$2" = waiting ] || on "$name" settle
             ticks[$name]=$(($(on "$name" cpu_ticks) - ticks[$name]))
         done
         echo "${ticks[released]} ${count[released]} ${ticks[current]} ${count[current]}" |
-            awk -v row="$1" -v goal="$2" '{ printf "%s\t%f\t%f\t%s\n", row, $1 * 1e4 / $2, $3 * 1e4 / $4, goal }' >>"$dir/cpu"
+            awk -v row="$1" '{ printf "%s\t%f\t%f\t1.05\n", row, $1 * 1e4 / $2, $3 * 1e4 / $4 }' >>"$dir/cpu"
         order=("${order[1]}" "${order[0]}")
     done
 }
@@ -208,31 +208,31 @@ before() { [[ ! $1 =~ ${ROWS:-.} ]] || { both "${@:2}" >/dev/null && both settle
 cpu_part() {
     local command cpu_each=${SECONDS_EACH:-2}
     before 'an idle node' true
-    cpu_row 'an idle node' 1.05 waiting
+    cpu_row 'an idle node' waiting
     before 'get, scan, YCSB E, put, 1 caller' load get 1 --seconds 0.1
-    cpu_row 'get' 1.05 lasting get 256
-    cpu_row 'scan' 1.05 lasting scan 16
-    cpu_row 'YCSB E' 1.05 lasting ycsb-e 64
-    cpu_row 'put, 1 caller' 1.05 lasting put 1
-    cpu_row 'put' 0.67 lasting put 256 --keys 1000000
+    cpu_row 'get' lasting get 256
+    cpu_row 'scan' lasting scan 16
+    cpu_row 'YCSB E' lasting ycsb-e 64
+    cpu_row 'put, 1 caller' lasting put 1
+    cpu_row 'put' lasting put 256 --keys 1000000
 
     both admin namespace create two --mode txn # its id is 2
     before 'txn: one region, txn: two regions' load get 1 --seconds 0.1 --namespace 2
-    cpu_row 'txn: one region' 0.8 lasting txn 256 --namespace 2
+    cpu_row 'txn: one region' lasting txn 256 --namespace 2
     before 'txn: two regions' split_for 2 two "$(first_key $((regions / 2)))"
-    cpu_row 'txn: two regions' 0.8 lasting txn 256 --namespace 2
+    cpu_row 'txn: two regions' lasting txn 256 --namespace 2
 
     both create_redis_namespace
-    cpu_row 'SET' 0.8 requests SET 50000
-    cpu_row 'SET in pipelines' 0.65 requests SET 100000 -P 16
-    for command in LPUSH LPOP HSET ZADD; do cpu_row $command 0.9 requests $command 40000; done
-    [ ! -d build/npm/node_modules/bullmq ] || cpu_row 'jobs of BullMQ' 0.9 counting $jobs bullmq
+    cpu_row 'SET' requests SET 50000
+    cpu_row 'SET in pipelines' requests SET 100000 -P 16
+    for command in LPUSH LPOP HSET ZADD; do cpu_row $command requests $command 40000; done
+    [ ! -d build/npm/node_modules/bullmq ] || cpu_row 'jobs of BullMQ' counting $jobs bullmq
 
     keys=1000000 regions=1024 before 'put, 1,024 regions' split_keys
-    cpu_row 'put, 1,024 regions' 0.65 lasting put 256 --keys 1000000
+    cpu_row 'put, 1,024 regions' lasting put 256 --keys 1000000
     kill_clusters
     start_clusters
-    cpu_row 'loading 4 KiB' 0.85 lasting put 64 --value 4096 --keys 10000000
+    cpu_row 'loading 4 KiB' lasting put 64 --value 4096 --keys 10000000
 }
 
 # ---- Delays: each load prints milliseconds ----
@@ -251,7 +251,7 @@ delays_part() {
     local peak
     peak=$(on released load put 256 --keys 1000000 --no-fill | cut -d' ' -f1)
     on current load put 256 --keys 1000000 --no-fill >/dev/null # so that both clusters are warm
-    table=delays goal=1 row 'p99 of puts' p99_at $((peak / 2))
+    table=delays goal=1.1 row 'p99 of puts' p99_at $((peak / 2))
     table=delays goal=none row 'start after kill -9' start_after_kill
 }
 
