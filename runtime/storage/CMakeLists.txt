@@ -2,10 +2,10 @@
 add_layer(storage USES base eventual txn backup env fields proto raft mvcc
   LINKS PkgConfig::rocksdb
   GROUPS apply changes damage store
-  FACE changes/changes.h apply/apps.h apply/namespaces.h checksum.h damage/damage.h ident.h start_history.h engine/engine.h engine/engine_fault.h engine/engine_mem.h apply/command.h store/store.h store/retention.h store/flush_room.h log.h state.h rows.h data_files.h size.h backup.h history.h
-  SOURCES engine/engine.c engine/engine_fault.c engine/engine_front.c engine/engine_mem.c engine/engine_rocks.c engine/engine_rocks_files.c engine/engine_rocks_scan.c engine/engine_rocks_options.c engine/engine_rocks_pace.c engine/engine_rocks_space.c engine/garbage.c engine/hidden.c engine/row_cache.c engine/row_tree.c engine/write_back.c engine/write_back_scan.c engine/mem_rows.c
+  FACE changes/changes.h apply/apps.h apply/namespaces.h checksum.h damage/damage.h ident.h start_history.h engine/engine.h engine/engine_fault.h engine/engine_mem.h apply/command.h store/store.h store/retention.h disk_account.h log.h state.h rows.h data_files.h size.h backup.h history.h
+  SOURCES engine/engine.c engine/engine_fault.c engine/engine_front.c engine/engine_mem.c engine/engine_rocks.c engine/engine_rocks_files.c engine/engine_rocks_scan.c engine/engine_rocks_options.c engine/engine_rocks_pace.c engine/engine_rocks_space.c engine/engine_rocks_stats.c engine/garbage.c engine/hidden.c engine/row_cache.c engine/row_tree.c engine/write_back.c engine/write_back_scan.c engine/mem_rows.c
           wal/wal_format.c wal/wal_batch.c wal/wal_segment.c wal/wal_read.c wal/wal_replay.c wal/wal.c start_history.c wal/watermark.c ident.c
-          checksum.c layout.c apply/command.c apply/command_txn.c apply/session.c apply/sessions.c apply/results.c apply/namespaces.c system.c apply/progress.c apply/apply.c apply/apply_once.c apply/apply_steps.c apply/apply_clear.c apply/apps.c wal/wal_index.c store/unapplied.c
+          checksum.c disk_account.c layout.c apply/command.c apply/command_txn.c apply/session.c apply/sessions.c apply/results.c apply/namespaces.c system.c apply/progress.c apply/apply.c apply/apply_once.c apply/apply_steps.c apply/apply_clear.c apply/apps.c wal/wal_index.c store/unapplied.c
           store/store.c store/store_init.c store/store_recover.c store/store_records.c store/store_entries.c store/store_maintain.c store/store_relocate.c store/retention.c store/store_apply.c
           store/store_read.c store/store_skip.c store/stretches.c store/store_measure.c store/store_space.c store/store_erase.c range.c chunk.c rows.c data_files.c size.c backup.c history.c
           changes/changes.c changes/files.c changes/read.c
@@ -13,7 +13,7 @@ add_layer(storage USES base eventual txn backup env fields proto raft mvcc
   TEST_USES sim_world uv
   TEST_LINKS storage_contract layer_storage_testing
   TESTS changes/changes_test.c start_history_test.c engine/engine_fault_test.c engine/engine_mem_test.c engine/engine_mem_threads_test.c engine/engine_rocks_test.c engine/engine_rocks_space_test.c engine/engine_rocks_model_test.c engine/engine_rocks_damage_test.c engine/row_cache_test.c engine/write_back_test.c engine/engine_shortage_test.c
-        wal/wal_format_test.c wal/wal_test.c checksum_test.c layout_test.c apply/namespaces_test.c apply/command_test.c apply/session_test.c apply/sessions_test.c apply/apps_test.c apply/apply_steps_test.c apply/results_test.c history_test.c store/stretches_test.c apply/progress_test.c wal/wal_index_test.c store/unapplied_test.c
+        wal/wal_format_test.c wal/wal_test.c checksum_test.c disk_account_test.c layout_test.c apply/namespaces_test.c apply/command_test.c apply/session_test.c apply/sessions_test.c apply/apps_test.c apply/apply_steps_test.c apply/results_test.c history_test.c store/stretches_test.c apply/progress_test.c wal/wal_index_test.c store/unapplied_test.c
         store/store_test.c store/store_regions_test.c store/store_trap_test.c store/retention_test.c store/store_state_test.c store/store_split_test.c store/store_old_test.c rows_test.c data_files_test.c data_files_crash_test.c store/store_erase_test.c damage/holes_test.c damage/salvage_test.c damage/salvage_rocks_test.c backup_test.c system_test.c system_threads_test.c store/store_cas_test.c store/store_eventual_test.c store/store_crash_test.c store/store_fault_test.c store/store_shortage_test.c store/store_threads_test.c store/store_rocks_test.c)
 
 # A store without a node, for the tests of this and other layers. Who links it sees its headers.

@@ -130,7 +130,9 @@ static enum engine_family long_family(const struct storage *store,
     enum engine_family last = ENGINE_FAMILIES;
     for (struct row row; chunk_take_row(&chunk, &row);)
         last = row.family;
-    return store->min_version >= DATA_FILES_VERSION && may_have_file(last, range->start.len == 0)
+    /* a file has a whole region, and its compaction needs as much room */
+    return store->min_version >= DATA_FILES_VERSION && !disk_account_is_small(&store->account) &&
+                   may_have_file(last, range->start.len == 0)
                ? last
                : ENGINE_FAMILIES;
 }

@@ -36,11 +36,15 @@ void region_change_log_sync(struct region_store *rs)
     region_run_job(rs, rs->lanes.drain, &rs->change_log.job);
 }
 
+static uint64_t bytes_max(const struct region_store *rs)
+{
+    uint64_t chosen = rs->config.changes_disk_bytes;
+    return chosen != 0 ? chosen : rs->change_log.share_bytes;
+}
+
 static void set_policy(struct region_store *rs)
 {
     const struct region_change_log *log = &rs->change_log;
-    uint64_t bytes_max =
-        rs->config.changes_disk_bytes != 0 ? rs->config.changes_disk_bytes : log->share_bytes;
     uint64_t saved = u64_min(log->keep_after != 0 ? log->keep_after : UINT64_MAX,
                              env_now(rs->env) < log->held_until ? log->held_after : UINT64_MAX);
     storage_changes_set_policy(rs->store,
@@ -48,7 +52,7 @@ static void set_policy(struct region_store *rs)
                                    .is_on = log->keep_after != 0 || env_now(rs->env) < log->until,
                                    .saved = saved,
                                    .buffer_bytes = rs->config.changes_buffer_bytes,
-                                   .bytes_max = bytes_max,
+                                   .bytes_max = bytes_max(rs),
                                    .room_bytes = log->room_bytes,
                                });
 }
@@ -108,8 +112,9 @@ void region_change_log_tick(struct region_store *rs, uint64_t room_bytes)
     if (stats.dropped_bytes == log->dropped_bytes || env_now(rs->env) < log->next_warning)
         return;
     logger_warn(rs->log,
-                "changes were dropped before a repository had them: check `flotilla backup "
-                "status`, and free disk space or raise backup.disk_bytes",
+                "changes were dropped before a repository had them: check `flotilla backup status`",
+                logger_text("advice", log->room_bytes < bytes_max(rs) ? "free disk space"
+                                                                      : "raise backup.disk_bytes"),
                 logger_u64("bytes", stats.dropped_bytes - log->dropped_bytes),
                 logger_u64("limit_bytes", stats.limit_bytes));
     log->dropped_bytes = stats.dropped_bytes;

@@ -22,7 +22,6 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/must.h"
-#include "maintenance/disk_space.h"
 
 enum {
     RECORD_OVERHEAD = 64, /* bytes of a record besides its entries */
@@ -314,7 +313,6 @@ static void log_done(struct env_job *job)
     histogram_add(&rs->stats.sync_us, (b->ended - b->began) / 1000);
     if (rs->stats.store_failed)
         return;
-    region_disk_space_logged(rs, storage_records_bytes(b->records));
     batch_done(b);
     if (rs->closing) /* the hook that calls this after each turn is removed already */
         region_store_work(rs);

@@ -1,14 +1,31 @@
-/* Keeps track of the free disk space between two measurements (maintenance.c). */
+/* Which writes the disk has room for, by the store's account (storage/disk_account.h).
+ *
+ *   the disk is full     writes that let the data grow get DISK_FULL
+ *   the room is taken    for now, by flushes and compactions: a leader answers SERVER_IS_BUSY, and a follower ignores
+ *                        the entries. Meanwhile the store's maintenance hurries
+ *
+ * A few small writes pass each second even without room, and so do all that the cluster itself needs. */
 #pragma once
 
-#include <stdbool.h>
-#include <stddef.h>
+#include "region/region.h"
 
-struct region_store;
+struct region_disk_space {
+    uint64_t changes_bytes; /* of the files of the change log */
+    uint64_t small_bytes;   /* of the writes that have passed without room in this second */
+    /* Free space that the disk reported when the log last found no room, as under a quota; env_now() of that. */
+    uint64_t unusable_bytes, failed_at;
+};
 
-/* Called after a write to the log. It may set DISK_FULL, because a small disk can fill up within a second. */
-void region_disk_space_logged(struct region_store *rs, size_t bytes);
+/* Called after each measurement of the maintenance: sets or lifts DISK_FULL. */
+void region_disk_space_update(struct region_store *rs);
+/* Returns the space that the change log may use. */
+uint64_t region_disk_space_for_changes(const struct region_store *rs);
+/* Called when the log has found no room for a spare segment. */
+void region_disk_space_note_no_room(struct region_store *rs);
 /* Called when a write to the log has found no room. Sets DISK_FULL, unless the change log has files to give up. */
 void region_disk_space_exhausted(struct region_store *rs);
-/* Returns true if half of the reserve is free, besides what a flush needs. */
-bool region_disk_space_has_half_reserve(const struct region_store *rs);
+
+/* For a leader. Returns ERR_DISK_FULL or ERR_SERVER_IS_BUSY, and sets the write's error, if it has no room. */
+MUST_USE err_t region_disk_space_admit(struct region_store *rs, struct region_write *w, bool grows);
+/* For a follower. Returns true if it has room for entries of this size. */
+bool region_disk_space_may_append(struct region_store *rs, uint64_t bytes);

@@ -1,6 +1,7 @@
 /* The periodic work of the store (maintenance.c), and which regions need it (idle.c). */
 #pragma once
 
+#include "disk_space.h"
 #include "env/env.h"
 #include "governor.h"
 #include "region/region.h"
@@ -12,16 +13,17 @@ struct region_store_status;
 struct region_maintenance {
     struct env_timer timer;
     struct env_job job;
+    uint64_t due_ns;  /* env_now() of the next run that is not extra */
+    bool is_extra;    /* this run, or the next one, is only for disk space */
+    bool has_waiters; /* for disk space, since the last run */
     /* Results of the job. */
     err_t rc;
     struct err error;
     struct storage_stats storage;
-    uint64_t durable_batch;              /* the last engine batch that is durable */
-    uint64_t disk_available, disk_total; /* in bytes; a total of 0: not known */
-    uint64_t measured_changes_bytes;     /* of the files of the change log */
+    uint64_t durable_batch; /* the last engine batch that is durable */
+    uint64_t changes_bytes; /* of the files of the change log */
 
-    uint64_t changes_bytes;          /* the same, for the loop thread */
-    uint64_t taken_bytes;            /* that the writes since the measurement may need */
+    struct region_disk_space disk;
     uint64_t flushed_seen;           /* storage.flushed when idle.c last read it */
     uint64_t next_length_warning_ns; /* env_now() from which a long log is reported again */
     /* env_now() from which the next throttled write may go: a small one, a large one (throttle.h) */
@@ -41,16 +43,16 @@ struct region_preallocation {
     struct env_job job;
     /* The job is queued or runs. It could block an apply on the loop thread, so may_apply_inline() avoids that. */
     bool running;
-    bool disk_full; /* when the job was queued */
+    bool disk_full; /* or writes waited for room, when the job was queued */
     bool no_room;   /* the last job found no room for a segment */
-    /* Free space that the disk reported when a job last found no room, as under a quota; env_now() of that. */
-    uint64_t unusable_bytes, failed_at;
     err_t rc;
     struct err error;
 };
 
 void region_maintenance_start(struct region_store *rs);
 void region_maintenance_stop(struct region_store *rs);
+/* Called when a write must wait for disk space. */
+void region_maintenance_hurry(struct region_store *rs);
 /* Called at each tick: sets the slowdown of background work (background.c). */
 void region_background_tick(struct region_store *rs);
 /* Stores tell each other about their background work in the status of each batch. */

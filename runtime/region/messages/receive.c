@@ -73,6 +73,8 @@ static bool limit_entries(struct region *r, struct raft_msg *m)
         m->nents /= 2;
     while (n < m->nents && (n == 0 || bytes + m->ents[n].len <= room))
         bytes += m->ents[n++].len;
+    if (!region_disk_space_may_append(r->rs, bytes))
+        return false;
     m->nents = n;
     r->rs->log_writer.received += bytes;
     return true;

@@ -26,7 +26,6 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
-#include "maintenance/disk_space.h"
 #include "region/hold.h"
 
 /* number of election timeouts for which the proposals of a deposed leader wait for their results */
@@ -632,12 +631,6 @@ static bool is_accepted_when_full(const struct region_write *w)
     return true;
 }
 
-static bool may_use_reserve(const struct region_store *rs)
-{
-    return rs->gate.opens_reserve != NULL && rs->gate.opens_reserve(rs->gate.user) &&
-           region_disk_space_has_half_reserve(rs);
-}
-
 /* For a command whose first key is in the region. */
 static bool holds_last_key(const struct region *r, const struct command *c)
 {
@@ -702,15 +695,10 @@ static err_t check_limits(struct region *r, struct region_write *w)
          rs->stats.uncommitted_bytes - w->cost > rs->config.uncommitted_bytes_max / 2) &&
         !w->is_urgent && !region_share_is_light(rs, w) && region_flow_entry_bytes(r) == 0)
         return refuse_for_links(w, rs->config.busy_backoff_ms);
-    if (rs->stats.disk_full && !is_accepted_when_full(w) && !may_use_reserve(rs)) {
-        rs->stats.refused_disk++;
-        return err_set(
-            e, ERR_DISK_FULL,
-            "less than %u %% of the disk is free: delete keys, or free space in another way "
-            "(deletes and reads are served)",
-            rs->config.disk_reserve_percent);
-    }
-    err_t rc = region_admit_write(rs, w, /* grows */ !is_accepted_when_full(w));
+    bool grows = !is_accepted_when_full(w);
+    err_t rc = region_disk_space_admit(rs, w, grows);
+    if (rc == ERR_OK)
+        rc = region_admit_write(rs, w, grows);
     return rc == ERR_OK ? region_throttle_admit(r, w) : rc;
 }
 

@@ -25,6 +25,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "region/lost_majority.h"
+#include "storage/disk_account.h"
 
 enum {
     /* The shortest and the longest time, in ticks, after which a missing part is requested again. */
@@ -394,11 +395,10 @@ static void install_fetched(struct region_fetch *f)
 static bool has_room_for_history(const struct region_fetch *f)
 {
     const struct region_store *rs = f->rs;
-    uint64_t available, total;
-    return env_disk_free(rs->env, rs->config.path, &available, &total, NULL) != ERR_OK ||
-           total == 0 ||
-           available >= total / 100 * rs->config.disk_reserve_percent +
-                            2 * f->offer.file.row_bytes + 3 * f->rows.len;
+    const struct disk_account *a = storage_account(rs->store);
+    return disk_account_lacks(a, rs->env, rs->config.path, DISK_FOR_FILE,
+                              disk_account_full_below(a) + 2 * f->offer.file.row_bytes +
+                                  3 * f->rows.len) == 0;
 }
 
 /* Checks the rows of the part that has arrived, and appends them to the file. */
@@ -406,12 +406,18 @@ static void write_part_run(struct env_job *job)
 {
     struct region_fetch *f = container_of(job, struct region_fetch, job);
     struct storage_range keys = region_meta_keys(&f->offer.meta);
+    struct disk_account *account = storage_account(f->rs->store);
     f->rc = storage_import_check(&keys, buf_bytes(&f->rows), &f->error);
     if (!f->last && storage_chunk_is_history(buf_bytes(&f->rows)) && !has_room_for_history(f))
         f->last = f->is_cut = true;
     if (f->rc == ERR_OK)
-        f->rc = region_snapshot_file_append(&f->offer.file, f->rs->store, &keys,
-                                            buf_bytes(&f->rows), f->last, &f->error);
+        f->rc = disk_account_claim(account, f->rs->env, f->rs->config.path, DISK_FOR_WRITE,
+                                   f->rows.len, &f->error);
+    if (f->rc != ERR_OK)
+        return;
+    f->rc = region_snapshot_file_append(&f->offer.file, f->rs->store, &keys, buf_bytes(&f->rows),
+                                        f->last, &f->error);
+    disk_account_settle(account, f->rows.len);
 }
 
 /* Called when a part was written to the file: requests the next part, or installs the snapshot after the last one. */

@@ -5,6 +5,7 @@
 #include "install_int.h"
 
 #include "base/container.h"
+#include "storage/disk_account.h"
 
 /* Deletes the rows of a replaced replica, then its meta. If the store stops in between, its next start finds the meta,
  * and deletes the rows again. */
@@ -34,24 +35,20 @@ static err_t delete_old_rows(struct region_install *install)
                : rc;
 }
 
-/* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot and the engine's memtables.
- * Without this check, a full disk could make the engine fail, and with it the whole store, at every start again. */
+/* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot. */
 static err_t check_room(struct region_install *install)
 {
     const struct region_store *rs = install->rs;
-    struct storage_stats stats;
-    uint64_t file_bytes, available;
+    uint64_t file_bytes;
     bool is_dir;
     if (env_stat(rs->env, install->offer.file.path, &is_dir, &file_bytes, NULL) != ERR_OK)
         return ERR_OK; /* region_snapshot_file_import() reports it */
-    storage_stats(rs->store, &stats);
-    uint64_t need = file_bytes - (install->offset < file_bytes ? install->offset : file_bytes) +
-                    stats.engine.memtable_bytes;
-    if (!env_disk_lacks(rs->env, rs->config.path, need, &available))
-        return ERR_OK;
-    return err_set(&install->error, ERR_DISK_FULL,
-                   "the disk has %llu bytes free, the snapshot needs %llu",
-                   (unsigned long long)available, (unsigned long long)need);
+    uint64_t lacks =
+        disk_account_lacks(storage_account(rs->store), rs->env, rs->config.path, DISK_FOR_APPEND,
+                           file_bytes > install->offset ? file_bytes - install->offset : 0);
+    return lacks == 0 ? ERR_OK
+                      : err_set(&install->error, ERR_DISK_FULL,
+                                "the disk lacks %ju bytes for the snapshot", (uintmax_t)lacks);
 }
 
 /* Writes the next part. Returns ERR_NOT_FOUND if there are no more parts. */

@@ -26,8 +26,6 @@ struct storage_changes_policy {
 };
 /* A store that was keeping changes when it stopped opens with `is_on`, and without limits. */
 void storage_changes_set_policy(struct storage *store, const struct storage_changes_policy *policy);
-/* Returns the disk space that new log segments and flushes of the engine may take within a few seconds. */
-uint64_t storage_working_bytes(const struct storage *store);
 
 struct storage_changes_stats {
     bool is_on;

@@ -173,6 +173,7 @@ static err_t write_blocks(struct storage *store, uint64_t offset, uint64_t file_
         if (rc == ERR_OK)
             rc = env_file_write(c->file, b.offset - c->files[c->file_count - 1].offset,
                                 (struct bytes[]){ buf_bytes(&b.records) }, 1, e);
+        disk_account_written(&store->account, b.records.len);
         c->file_oldest = b.oldest < c->file_oldest ? b.oldest : c->file_oldest;
     }
     buf_free(&b.records);

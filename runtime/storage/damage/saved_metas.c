@@ -203,7 +203,7 @@ err_t storage_each_saved_replica(struct env *env, const struct storage_config *c
     if (rc == ERR_OK)
         rc = store_read_metas(&closed, /* old */ NULL, &saved, e);
     if (rc == ERR_OK) {
-        struct wal_config log = store_wal_config(config, wal_path, ident->incarnation);
+        struct wal_config log = store_wal_config(env, config, wal_path, ident->incarnation);
         rc = wal_open(env, &log, note_base, &bases, &closed.wal, e);
     }
     for (uint64_t region; rc == ERR_OK && store_next_meta(&saved, &region, &meta);) {

@@ -59,14 +59,15 @@ err_t engine_find_current(struct env *env, const struct engine_config *config, b
                    config->path);
 }
 
-err_t engine_check_room_for_copy(struct env *env, const char *path, uint64_t unflushed,
-                                 struct err *e)
+err_t engine_check_room_for_copy(const struct disk_account *account, struct env *env,
+                                 const char *path, uint64_t unflushed, struct err *e)
 {
-    uint64_t bytes, available;
+    uint64_t bytes = 0;
     bool is_dir;
     err_t rc = env_stat(env, path, &is_dir, &bytes, e);
-    if (rc != ERR_OK || !env_disk_lacks(env, path, bytes + unflushed, &available))
+    uint64_t lacks = disk_account_lacks(account, env, path, DISK_FOR_ENGINE, bytes + unflushed);
+    if (rc != ERR_OK || lacks == 0)
         return rc;
-    return err_set(e, ERR_DISK_FULL, "the disk has %ju bytes free, a copy of \"%s\" needs %ju",
-                   (uintmax_t)available, path, (uintmax_t)(bytes + unflushed));
+    return err_set(e, ERR_DISK_FULL, "the disk lacks %ju bytes for a copy of \"%s\"",
+                   (uintmax_t)lacks, path);
 }

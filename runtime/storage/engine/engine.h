@@ -63,7 +63,8 @@ struct engine_config {
     /* for the rows that are only in memory: in tables and memtables. 0: 64 MiB, or 1 MiB for engine_mem.
      * RocksDB uses more than ENGINE_MEMTABLE_BYTES only in a large store. */
     uint64_t memtable_bytes;
-    uint64_t file_bytes; /* of a data file; the sizes of the levels follow from it. 0: 64 MiB */
+    uint64_t
+        file_bytes; /* of a data file; the sizes of the levels follow from it. 0: 64 MiB, or less on a small disk */
     uint32_t background_jobs; /* flushes and compactions at a time; below 3 means 3 */
     /* how many data files may be open at once; 0: no limit. A start reads the properties of all */
     uint32_t open_files_max;
@@ -100,6 +101,7 @@ struct engine_stats {
     uint64_t approximate_bytes; /* size of data files and memtables */
     uint64_t history_bytes;     /* the part of it in family `history`; only with RocksDB */
     uint64_t memtable_bytes, block_cache_bytes, sst_files, running_compactions, running_flushes;
+    uint64_t unflushed_bytes;   /* of the rows that a flush would write */
     uint64_t background_errors; /* failed flushes and compactions; above 0: the node must exit */
     bool stalled;               /* writes are delayed or stopped */
     uint64_t flushes;           /* since the open */
@@ -119,6 +121,9 @@ struct engine_reclaim {
         lacks_bytes; /* a compaction was left out, because it needs this much more free space */
     uint64_t
         full_lacks_bytes; /* the same for the latest full compaction; kept until the next one begins */
+    /* For disk_account_compactions(). */
+    uint64_t compaction_bytes, unflushed_bytes;
+    bool is_busy;
     uint64_t lent_bytes; /* of block_cache_bytes, which the caller uses for something else */
 };
 enum { ENGINE_LENDS = 3 }; /* the cache shrinks by at most its size divided by this */

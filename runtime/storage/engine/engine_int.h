@@ -1,6 +1,7 @@
 /* Shared by the two engines. */
 #pragma once
 
+#include "storage/disk_account.h"
 #include "storage/engine.h"
 
 /* Looks for the file CURRENT, which every database has, in config->path. If it is missing, RocksDB would replace the
@@ -14,8 +15,8 @@ MUST_USE err_t engine_find_current(struct env *env, const struct engine_config *
                                    struct err *e);
 
 /* ERR_DISK_FULL: the disk has no room for a copy of the file and a flush of `unflushed` bytes. */
-MUST_USE err_t engine_check_room_for_copy(struct env *env, const char *path, uint64_t unflushed,
-                                          struct err *e);
+MUST_USE err_t engine_check_room_for_copy(const struct disk_account *account, struct env *env,
+                                          const char *path, uint64_t unflushed, struct err *e);
 
 /* Every batch writes its number to family `tick`: key "n", value u64 big-endian. */
 static inline struct bytes engine_tick_key(void)

@@ -746,6 +746,7 @@ static void mem_stats(struct engine *engine, struct engine_stats *ret)
     env_lock_enter(engine->lock);
     ret->approximate_bytes = ret->memtable_bytes =
         mem_rows_bytes(engine->rows) + engine->front.tables.bytes;
+    ret->unflushed_bytes = engine->front.tables.waiting_bytes;
     if (env_rare(engine->env, ENV_MARK_COMPACTION_DEBT))
         ret->debt = ENGINE_DEBT_MAX - (unsigned)(engine->last % 3);
     env_lock_leave(engine->lock);
@@ -802,7 +803,7 @@ static err_t mem_ingest(struct engine *engine, enum engine_family family, const 
     env_lock_enter(engine->writing);
     uint64_t pending = engine->pending.len;
     env_lock_leave(engine->writing);
-    rc = engine_check_room_for_copy(engine->env, path, pending, e);
+    rc = engine_check_room_for_copy(engine->front.tables.account, engine->env, path, pending, e);
     if (rc == ERR_OK)
         rc = env_read_file(engine->env, path, SIZE_MAX, &rows, e);
     if (rc != ERR_OK)

@@ -440,11 +440,10 @@ static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *ro
  * the database. */
 static err_t check_room(struct engine *engine, struct err *e)
 {
-    uint64_t available, need = engine_rocks_unflushed_bytes(engine);
-    if (!env_disk_lacks(engine->env, engine->path, need + ROCKS_FILL_BYTES, &available))
-        return ERR_OK;
-    return err_set(e, ERR_DISK_FULL, "no room to flush %llu bytes: %llu are free on the disk",
-                   (unsigned long long)need, (unsigned long long)available);
+    uint64_t lacks = engine_rocks_lacking(engine, ROCKS_FILL_BYTES);
+    return lacks == 0 ? ERR_OK
+                      : err_set(e, ERR_DISK_FULL, "the disk lacks %ju bytes for a flush",
+                                (uintmax_t)lacks);
 }
 
 /* Fills the write buffer of `tick` by the share that a table has of `flush_bytes`. So the rows of all families together
@@ -454,7 +453,7 @@ static err_t limit_memtables(struct engine *engine, uint64_t table_bytes, struct
 {
     if (check_room(engine, NULL) != ERR_OK)
         return ERR_OK;
-    uint64_t flush_bytes = engine->sizes.flush * engine->space.scale;
+    uint64_t flush_bytes = engine->space.flush_bytes;
     size_t size =
         table_bytes < flush_bytes ? table_bytes * ROCKS_TICK_BYTES / flush_bytes : ROCKS_FILL_BYTES;
     char *fill = must_calloc(1, size);

@@ -24,10 +24,12 @@ struct rocks_sizes {
     uint64_t flush;    /* of drained tables, after which limit_memtables() causes a flush */
     /* RocksDB compacts the level after level 0 at between a tenth of this size and all of it: about a full level 0. */
     uint64_t level;
-    uint64_t file; /* not multiplied */
+    uint64_t file, compaction; /* not multiplied; about the most that one compaction reads */
+    bool is_fitted;            /* to a small disk: as that fills, `level` and `flush` shrink too */
     unsigned scale_max;
 };
 #define ROCKS_BACKGROUND_ERRORS "rocksdb.background-errors"
+#define ROCKS_FILES_BYTES       "rocksdb.live-sst-files-size"
 #define ROCKS_SNAPSHOTS         "rocksdb.num-snapshots"
 
 /* The state of engine_rocks_reclaim(). */
@@ -48,8 +50,13 @@ struct rocks_space {
         LEVEL0_EAGER,
         LEVEL0_HELD
     } level0[ENGINE_FAMILIES];
-    _Atomic uint64_t level_bytes[ENGINE_FAMILIES]; /* as in rocks_sizes; more while room is short */
+    _Atomic bool is_held[ENGINE_FAMILIES]; /* RocksDB begins no compaction at all */
+    _Atomic uint64_t
+        level_bytes[ENGINE_FAMILIES]; /* `usual_level_bytes`; more while room is short */
     _Atomic unsigned scale;
+    _Atomic uint64_t usual_level_bytes,
+        flush_bytes;        /* as in rocks_sizes, for this store and disk */
+    uint64_t running_bytes; /* the most that a compaction may write that has not ended */
     /* the sums of the files without statistics: guess_statistics() */
     struct rocks_unknown {
         uint64_t bytes, puts, deletions;
@@ -237,18 +244,30 @@ void engine_rocks_release_history(struct engine *engine, uint32_t ns, uint64_t s
 /* Called about every second, with the most files that a family has in level 0. Any thread. */
 void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files, bool stalled);
 
-/* ---- engine_rocks_space.c ---- */
+/* ---- engine_rocks_stats.c ---- */
 
 /* Return a numeric property of the database, or its sum over all families; 0 if it cannot be read. */
 uint64_t engine_rocks_property(struct engine *engine, const char *name);
 uint64_t engine_rocks_property_sum(struct engine *engine, const char *name);
+static inline uint64_t family_property(struct engine *engine, size_t family, const char *name)
+{
+    uint64_t value = 0;
+    return rocksdb_property_int_cf(engine->db, engine->handles[family], name, &value) == 0 ? value
+                                                                                           : 0;
+}
 /* Returns the size of the memtables, and of the tables that will follow them. */
 uint64_t engine_rocks_unflushed_bytes(struct engine *engine);
 /* Returns the files of a family. The caller frees `files`; their keys point into `all`. */
 struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family family,
                                       const rocksdb_livefiles_t *all);
+/* As in struct engine_ops. */
+void engine_rocks_stats(struct engine *engine, struct engine_stats *ret);
+
+/* ---- engine_rocks_space.c ---- */
+
+/* Returns how many bytes the disk lacks for `bytes`, and for a flush beside them. */
+uint64_t engine_rocks_lacking(struct engine *engine, uint64_t bytes);
 /* Called before the database is opened. Changes the options. */
 void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all, bool holds);
 /* As in struct engine_ops. */
-void engine_rocks_stats(struct engine *engine, struct engine_stats *ret);
 void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r);

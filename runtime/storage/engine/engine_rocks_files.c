@@ -112,7 +112,8 @@ err_t engine_rocks_ingest(struct engine *engine, enum engine_family family, cons
         rc = link_file(engine, family, path, e);
     if (rc != ERR_CONFLICT)
         return rc;
-    rc = engine_check_room_for_copy(engine->env, path, engine_rocks_unflushed_bytes(engine), e);
+    rc = engine_check_room_for_copy(engine->front.tables.account, engine->env, path,
+                                    engine_rocks_unflushed_bytes(engine), e);
     return rc == ERR_OK ? add_file(engine, family, path, /* moves */ false, e) : rc;
 }
 

@@ -9,7 +9,6 @@ enum {
     /* size of one family's memtable in a small store; a larger one does not fit into the CPU's cache */
     MEMTABLE_BYTES = 16 << 20,
     BLOCK_BYTES = 8 << 10, /* a get reads a whole block; smaller ones make scans slower */
-    MANIFEST_BYTES_MIN = 2 << 20,
     BLOOM_BITS = 10,
     JOBS_MIN = 3,  /* with fewer threads, a long compaction can delay a flush */
     LOG_FATAL = 4, /* rocksdb::InfoLogLevel: see options_new() */
@@ -94,6 +93,7 @@ struct rocks_sizes engine_rocks_sizes(const struct engine_config *config)
                                  .flush = all / 2,
                                  .level = 4 * file,
                                  .file = file,
+                                 .compaction = GARBAGE_COMPACTION_BYTES,
                                  .scale_max = config->memtable_bytes > all
                                                   ? (unsigned)(config->memtable_bytes / all)
                                                   : 1 };
@@ -166,18 +166,12 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
     /* only one compaction of a family's level 0 runs at a time, so it gets several threads */
     rocksdb_options_set_max_subcompactions(base, (uint32_t)engine_rocks_jobs(config) / 2);
     rocksdb_options_set_write_buffer_size(base, sizes.memtable);
-    rocksdb_options_set_target_file_size_base(base, sizes.file);
-    /* A start reads the whole manifest. A new one begins with the list of all files, which must be far smaller. */
-    rocksdb_options_set_max_manifest_file_size(
-        base, sizes.file > MANIFEST_BYTES_MIN ? sizes.file : MANIFEST_BYTES_MIN);
     /* Writes wait while so many memtables are not flushed. With little memory, four would be far above the limit. */
     rocksdb_options_set_max_write_buffer_number(base, memtables >= 4 * MEMTABLE_BYTES ? 4 : 2);
     rocksdb_options_set_level_compaction_dynamic_level_bytes(base, 1);
     rocksdb_options_set_level0_file_num_compaction_trigger(base, ROCKS_LEVEL0_FILES);
     rocksdb_options_set_level0_slowdown_writes_trigger(base, ROCKS_DELAY_FILES);
     rocksdb_options_set_level0_stop_writes_trigger(base, ROCKS_STOP_FILES);
-    /* A compaction needs room for its output. With the default, 1.6 GB, a nearly full disk could not free space. */
-    rocksdb_options_set_max_compaction_bytes(base, GARBAGE_COMPACTION_BYTES);
     rocksdb_options_set_compression(base, rocksdb_lz4_compression);
     /* syncs a new file after each MiB, because one long sync at its end would delay the syncs of the store's log */
     rocksdb_options_set_bytes_per_sync(base, 1 << 20);

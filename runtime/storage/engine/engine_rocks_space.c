@@ -1,4 +1,4 @@
-/* The disk space of RocksDB: its statistics, and compactions that free the space of deleted and replaced rows.
+/* The disk space of RocksDB: compactions that free the space of deleted and replaced rows.
  *
  *   memtable --flush--> level 0 --compaction--> ... --> last level      a tombstone frees a row when it meets it
  *
@@ -9,9 +9,15 @@
  *   only level 0 has files        level0_file_num_compaction_trigger is 1 for a while
  *   a file in the last level      a file above it is compacted; if there is none, put_marker() makes one
  *
- * A compaction that runs out of space stops the database. So one starts only if the disk has room for all its inputs,
- * or if a scan proves that few enough of their rows are left. RocksDB has two reasons to start one by itself: the
- * number of files in level 0, and the size of a level. While room is short, both limits are raised out of reach.
+ * A compaction must not run out of space. So each family is in one of three states:
+ *
+ *   free      the disk has room for the largest compaction that RocksDB may choose
+ *   held      it has not, and `disable_auto_compactions` is set
+ *   steered   it has not, but for some that this file has chosen: for all their inputs, or a scan proves that few
+ *             enough rows are left. Meanwhile the limits for level 0 and for the size of a level are out of reach
+ *
+ * A store that fills its disk by itself stays free: its files and levels are a few percent of a small disk, and the
+ * account of disk space keeps the room for its largest compactions (disk_account.h).
  *
  * All decisions follow from the statistics of the files (garbage.h), so a restart forgets no deleted rows. Files that
  * may have range tombstones of release 0.5 are always compacted: those slow scans down (engine_rocks_scan.c). */
@@ -21,6 +27,7 @@
 
 #include "base/keys.h"
 #include "base/must.h"
+#include "base/u64.h"
 #include "engine_rocks.h"
 #include "garbage.h"
 
@@ -39,7 +46,9 @@ enum {
     STARTS_MAX = 16,      /* compactions that one call requests for a family */
     ANY_COMPACTION_BYTES = 2 * GARBAGE_COMPACTION_BYTES, /* the inputs may exceed their limit */
     NEVER = 1000,                                        /* files in level 0 */
-    SCAN_CALLS = 30,                                     /* see rocks_space.scanned */
+    /* A start reads the whole manifest. A new one begins with the list of all files, which must be far smaller. */
+    MANIFEST_MIN = 2 << 20,
+    SCAN_CALLS = 30,                   /* see rocks_space.scanned */
     ROW_OVERHEAD = 32,                 /* bytes of a row in a file, beside its key and value */
     MARKER_PADDING = 2 * KEYS_LEN_MAX, /* bytes; no row has a key of this length */
     /* The files are examined at every (1 + files / FILES_PER_PAUSE)-th call, and more rarely while little changes. */
@@ -47,103 +56,8 @@ enum {
     FILES_PER_QUIET_PAUSE = 50,
 };
 
-/* ---- Statistics ---- */
-
-static const char FILES_BYTES[] = "rocksdb.live-sst-files-size";
 static const char FILES_VERSION[] = "rocksdb.current-super-version-number";
-static const char MEMTABLES_BYTES[] = "rocksdb.cur-size-all-mem-tables";
 static const char MEMTABLE_ROWS[] = "rocksdb.num-entries-active-mem-table";
-
-uint64_t engine_rocks_property(struct engine *engine, const char *name)
-{
-    uint64_t value = 0;
-    return rocksdb_property_int(engine->db, name, &value) == 0 ? value : 0;
-}
-
-static uint64_t family_property(struct engine *engine, size_t family, const char *name)
-{
-    uint64_t value = 0;
-    return rocksdb_property_int_cf(engine->db, engine->handles[family], name, &value) == 0 ? value
-                                                                                           : 0;
-}
-
-uint64_t engine_rocks_property_sum(struct engine *engine, const char *name)
-{
-    uint64_t sum = 0;
-    for (size_t i = 0; i < engine->handle_count; i++)
-        sum += family_property(engine, i, name);
-    return sum;
-}
-
-uint64_t engine_rocks_unflushed_bytes(struct engine *engine)
-{
-    return engine_rocks_property_sum(engine, MEMTABLES_BYTES) + engine->front.tables.waiting_bytes;
-}
-
-/* Adds the files and levels of a family to `stats`. Returns the number of files in its level 0. Large ones count as
- * several, because RocksDB merges them there when it is behind. */
-static uint64_t count_files(struct engine *engine, enum engine_family family,
-                            struct engine_stats *stats)
-{
-    enum { FLUSHES_PER_LEVEL = 12 };
-    /* a heading, a line of dashes, and for each level its number, files and rounded MiB */
-    char *text =
-        rocksdb_property_value_cf(engine->db, engine->handles[family], "rocksdb.levelstats");
-    char *at = text != NULL ? strrchr(text, '-') : NULL;
-    uint64_t in_level0 = 0;
-    unsigned levels = 1;
-    for (int i = 0; at != NULL && i < ROCKS_LEVELS; i++) {
-        uint64_t level = strtoull(at + 1, &at, 10), files = strtoull(at, &at, 10),
-                 mib = strtoull(at, &at, 10);
-        uint64_t flushes =
-            ((mib - (mib > 0)) << 20) * FLUSHES_PER_LEVEL / engine->space.level_bytes[family];
-        if (level == 0)
-            in_level0 = files > flushes ? files : flushes;
-        levels += level > 0 && files > 0;
-        stats->sst_files += files;
-    }
-    rocksdb_free(text);
-    stats->levels = levels > stats->levels ? levels : stats->levels;
-    return in_level0;
-}
-
-static unsigned debt_of(uint64_t level0_files)
-{
-    enum { SPAN = ROCKS_FULL_DEBT_FILES - ROCKS_DEBT_FILES };
-    uint64_t excess = level0_files > ROCKS_DEBT_FILES ? level0_files - ROCKS_DEBT_FILES : 0;
-    return excess < SPAN ? (unsigned)excess * ENGINE_DEBT_MAX / SPAN : ENGINE_DEBT_MAX;
-}
-
-void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
-{
-    uint64_t most_in_level0 = 0;
-    *ret = (struct engine_stats){
-        .history_bytes = family_property(engine, ENGINE_HISTORY, FILES_BYTES) +
-                         family_property(engine, ENGINE_HISTORY, MEMTABLES_BYTES),
-        .memtable_bytes =
-            engine_rocks_property_sum(engine, MEMTABLES_BYTES) + engine->front.tables.bytes,
-        .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage") +
-                             row_cache_bytes(engine->caches.rows) + engine->caches.lent_bytes,
-        .flushes = engine->flushes,
-        .running_compactions = engine_rocks_property(engine, "rocksdb.num-running-compactions"),
-        .running_flushes = engine_rocks_property(engine, "rocksdb.num-running-flushes"),
-        .background_errors = engine_rocks_property(engine, ROCKS_BACKGROUND_ERRORS),
-        .stalled = engine_rocks_property(engine, "rocksdb.is-write-stopped") != 0 ||
-                   engine_rocks_property(engine, "rocksdb.actual-delayed-write-rate") != 0,
-    };
-    /* The size of all files. RocksDB's estimate of live data would be too low: it leaves out overlapping files of level
-     * 0, and most files of a new store are such files. */
-    ret->approximate_bytes = engine_rocks_property_sum(engine, FILES_BYTES) + ret->memtable_bytes;
-    ret->debt = ret->stalled ? ENGINE_DEBT_MAX / 3 : 0; /* flushes are behind */
-    for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
-        uint64_t files = count_files(engine, i, ret);
-        most_in_level0 = files > most_in_level0 ? files : most_in_level0;
-        /* waiting does not help while compactions are held */
-        if (engine->space.level0[i] != LEVEL0_HELD && debt_of(files) > ret->debt)
-            ret->debt = debt_of(files);
-    }
-    engine_rocks_pace_update(engine, most_in_level0, ret->stalled);
-}
 
 /* ---- Files ---- */
 
@@ -155,41 +69,18 @@ struct family {
     struct garbage_tree tree;
     uint64_t version; /* of its files and memtables, read before the files were listed */
     uint64_t
-        *promised; /* the most that running compactions and those of this call may still write */
-    uint64_t *automatic; /* the most that RocksDB may write for level 0 of the earlier families */
+        *promised;  /* the most that running compactions and those of this call may still write */
+    bool fits;      /* the disk has room for any compaction */
+    bool makes_way; /* but for that of level 0, once the base level is empty */
+    /* RocksDB would start compactions of its own if the family were steered; these may write so much. */
+    bool has_own_plans;
+    uint64_t own_writes;
     bool scanned_in_vain;
     bool needs_scan; /* but a memtable has rows */
     bool has_marker; /* put_marker() has written to the memtable */
     unsigned starts;
     bool eager; /* level 0 is to be compacted, and no other level has files */
 };
-
-struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family family,
-                                      const rocksdb_livefiles_t *all)
-{
-    struct garbage_tree tree = { 0 };
-    int count = rocksdb_livefiles_count(all);
-    tree.base_level = (int)family_property(engine, family, "rocksdb.base-level");
-    tree.files = calloc((size_t)count + 1, sizeof *tree.files);
-    for (int i = 0; tree.files != NULL && i < count; i++) {
-        if (strcmp(rocksdb_livefiles_column_family_name(all, i), engine_family_name(family)) != 0)
-            continue;
-        struct garbage_file *file = &tree.files[tree.count++];
-        *file = (struct garbage_file){
-            .level = rocksdb_livefiles_level(all, i),
-            .number = strtoull(rocksdb_livefiles_name(all, i) + 1, NULL, 10), /* "/000123.sst" */
-            .bytes = rocksdb_livefiles_size(all, i),
-            .entries = rocksdb_livefiles_entries(all, i),
-            .deletions = rocksdb_livefiles_deletions(all, i),
-        };
-        file->smallest.data =
-            (const uint8_t *)rocksdb_livefiles_smallestkey(all, i, &file->smallest.len);
-        file->largest.data =
-            (const uint8_t *)rocksdb_livefiles_largestkey(all, i, &file->largest.len);
-        tree.last_level = file->level > tree.last_level ? file->level : tree.last_level;
-    }
-    return tree;
-}
 
 /* Returns by how much the number after `name` exceeds `known`. */
 static uint64_t count_beyond(const char *properties, const char *name, uint64_t known)
@@ -236,17 +127,16 @@ static void guess_statistics(struct family *f, int level)
 
 /* ---- Starting compactions ---- */
 
-/* Returns how many bytes the disk lacks for a compaction that writes `bytes`, and for a flush beside it. */
-static uint64_t lacking(struct engine *engine, uint64_t bytes)
+uint64_t engine_rocks_lacking(struct engine *engine, uint64_t bytes)
 {
-    uint64_t available, need = bytes + engine_rocks_unflushed_bytes(engine);
-    return env_disk_lacks(engine->env, engine->path, need, &available) ? need - available : 0;
+    return disk_account_lacks(engine->front.tables.account, engine->env, engine->path,
+                              DISK_FOR_ENGINE, bytes + engine_rocks_unflushed_bytes(engine));
 }
 
 /* Returns true if the disk has room. Otherwise reports how much it lacks. */
 static bool has_room(struct engine *engine, uint64_t bytes, struct engine_reclaim *r)
 {
-    uint64_t lacks = lacking(engine, bytes);
+    uint64_t lacks = engine_rocks_lacking(engine, bytes);
     r->lacks_bytes = lacks > r->lacks_bytes ? lacks : r->lacks_bytes;
     return lacks == 0;
 }
@@ -292,7 +182,7 @@ static bool may_have_range_tombstones(const struct family *f, const struct garba
  * `others` bytes. */
 static uint64_t most_writes(struct family *f, const struct garbage_cost *cost, uint64_t others)
 {
-    uint64_t lacks = lacking(f->engine, others + cost->most_writes);
+    uint64_t lacks = engine_rocks_lacking(f->engine, others + cost->most_writes);
     uint64_t likely = may_have_range_tombstones(f, &cost->own) ? 0 : cost->likely_writes;
     if (lacks == 0 || lacks + cost->most_hidden > cost->most_writes ||
         f->engine->space.scanned[f->id].calls > 0)
@@ -366,6 +256,25 @@ static void put_marker(struct family *f, const struct garbage_file *file, char *
     f->has_marker = true;
 }
 
+/* From version 8.2 on, RocksDB empties the levels that a size out of reach makes unnecessary. And any version keeps the
+ * marks of files while it is held. Returns an upper bound of what such a compaction writes. */
+static uint64_t own_writes(struct family *f)
+{
+    for (size_t i = 0; f->has_own_plans && i < f->tree.count; i++) {
+        const struct garbage_file *g = &f->tree.files[i];
+        if (g->level == 0 || g->level == f->tree.last_level)
+            continue;
+        struct garbage_cost cost = garbage_cost(&f->tree, g);
+        if (cost.most_writes <= f->own_writes)
+            continue;
+        f->own_writes = u64_max(f->own_writes, most_writes(f, &cost, /* others */ 0));
+        if (engine_rocks_lacking(f->engine, f->own_writes) > 0)
+            break;
+    }
+    f->has_own_plans = false;
+    return f->own_writes;
+}
+
 /* Makes RocksDB compact the file, unless that must wait for the end of other compactions. Returns false if the disk has
  * no room for it even then. */
 static bool compact(struct family *f, const struct garbage_file *file)
@@ -377,14 +286,17 @@ static bool compact(struct family *f, const struct garbage_file *file)
     const char *key = (const char *)file->smallest.data;
     char *error = NULL;
     if (*f->promised > 0 &&
-        lacking(engine, *f->promised + garbage_cost(&f->tree, file).most_writes) > 0)
+        engine_rocks_lacking(engine, *f->promised + garbage_cost(&f->tree, file).most_writes) > 0)
         return true;
-    uint64_t writes = most_writes_together(f, file);
+    uint64_t writes = own_writes(f);
+    if (writes == 0 || engine_rocks_lacking(engine, writes) == 0)
+        writes = u64_max(writes, most_writes_together(f, file));
     if (!has_room(engine, writes, f->request))
         return false;
-    if (lacking(engine, *f->promised + writes) > 0)
+    if (engine_rocks_lacking(engine, *f->promised + writes) > 0)
         return true;
     *f->promised += writes + 1; /* not 0: the list of files is out of date now */
+    engine->space.running_bytes = u64_max(engine->space.running_bytes, writes);
     f->starts++;
     if (f->tree.last_level == 0)
         f->eager = true;
@@ -426,95 +338,166 @@ static uint64_t size_out_of_reach(const struct family *f)
 static void update_scale(struct engine *engine)
 {
     enum { STEP_LEVELS = 8 /* 2 GiB */ };
-    uint64_t step = STEP_LEVELS * engine->sizes.level,
-             scale = 1 + engine_rocks_property_sum(engine, FILES_BYTES) / step;
-    scale = scale < engine->sizes.scale_max ? scale : engine->sizes.scale_max;
-    while (scale > 1 && lacking(engine, scale * step) > 0)
+    const struct rocks_sizes *sizes = &engine->sizes;
+    uint64_t step = STEP_LEVELS * sizes->level,
+             scale = 1 + engine_rocks_property_sum(engine, ROCKS_FILES_BYTES) / step;
+    scale = u64_min(scale, sizes->scale_max);
+    while (scale > 1 && engine_rocks_lacking(engine, scale * step) > 0)
         scale--;
+    uint64_t level = sizes->level * scale, flush = sizes->flush * scale;
+    while (scale == 1 && level > sizes->compaction && sizes->is_fitted &&
+           engine_rocks_lacking(engine, STEP_LEVELS * level) > 0) {
+        level = u64_max(level / 2, sizes->compaction);
+        flush = u64_min(flush, level / 2);
+    }
+    if (scale >= ROCKS_LATE_SCALE) /* this size also limits level 0 */
+        level = level * ROCKS_LATE_FILES / ROCKS_LEVEL0_FILES;
     engine->space.scale = (unsigned)scale;
+    engine->space.usual_level_bytes = level;
+    engine->space.flush_bytes = flush;
 }
 
-/* On a full disk RocksDB fails to note the change in its manifest, but the options are set all the same. */
-static void set_options(struct family *f, int count, const char *const *names,
-                        const char *const *values)
+/* Returns the bytes of the level into which level 0 is compacted while the family is free. */
+static uint64_t base_bytes(const struct family *f)
 {
-    char *error = NULL;
-    rocksdb_set_options_cf(f->engine->db, f->engine->handles[f->id], count, names, values, &error);
-    rocksdb_free(error);
+    enum { RATIO = 10 }; /* of the sizes of two levels */
+    uint64_t first = 0, size = 0;
+    for (int level = 1; level < ROCKS_LEVELS; level++)
+        size = u64_max(size, level_bytes(f, level));
+    for (int level = 1; level < ROCKS_LEVELS; level++) {
+        size /= first > 0 ? RATIO : 1;
+        first = first > 0 ? first : level_bytes(f, level);
+    }
+    return size > f->engine->space.usual_level_bytes && level_bytes(f, 1) == 0 ? 0 : first;
 }
 
-/* Tells RocksDB from which size on it compacts a level by itself. The size is raised no more than necessary: if it
- * exceeds that of the last level, level 0 skips the empty levels, and its compaction needs much more room. */
-static void update_level_size(struct family *f)
+/* Returns the most that a compaction below level 0 may write, now or when level 0 has moved down. */
+static uint64_t most_writes_below(const struct family *f, bool is_roomy)
 {
-    static const char *const names[] = { "max_bytes_for_level_base", "write_buffer_size" };
+    uint64_t all = 0, largest = 0, most = 0;
+    for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++) {
+        all += g->bytes;
+        largest = u64_max(largest, g->level > 0 ? g->bytes : 0);
+        if (!is_roomy && g->level > 0 && g->level < f->tree.last_level)
+            most = u64_max(most, garbage_cost(&f->tree, g).most_writes);
+    }
+    /* RocksDB cuts new files so that their compaction is within the limit, but for the files at its ends */
+    return u64_max(most, u64_min(all, f->engine->sizes.compaction + 2 * largest));
+}
+
+/* Changes the options that differ. On a full disk RocksDB fails to note that in its manifest, but they are set all the
+ * same. */
+static void set_options(struct family *f, uint64_t level_size, enum rocks_level0 level0, bool holds)
+{
+    static const uint64_t files[][3] = {
+        [LEVEL0_NORMAL] = { ROCKS_LEVEL0_FILES, ROCKS_DELAY_FILES, ROCKS_STOP_FILES },
+        [LEVEL0_LATE] = { ROCKS_LATE_FILES, ROCKS_DELAY_FILES, ROCKS_STOP_FILES },
+        [LEVEL0_EAGER] = { 1, NEVER, NEVER },
+        [LEVEL0_HELD] = { NEVER, NEVER, NEVER },
+    };
     struct engine *engine = f->engine;
-    char text[24], memtable[24];
-    uint64_t base = level_bytes(f, f->tree.base_level),
-             next = engine->sizes.level * engine->space.scale;
-    if (engine->space.scale >= ROCKS_LATE_SCALE) /* this size also limits level 0 */
-        next = next * ROCKS_LATE_FILES / ROCKS_LEVEL0_FILES;
-    if (f->tree.base_level == ROCKS_LEVELS - 1 && base > next)
-        base = 0; /* with the normal size, level 0 goes to an empty level */
-    if (lacking(engine, 2 * ANY_COMPACTION_BYTES + level_bytes(f, 0) + base) > 0)
-        for (uint64_t least = size_out_of_reach(f); next < least;)
-            next *= 2;
-    if (engine->space.level_bytes[f->id] == next)
-        return;
-    snprintf(text, sizeof text, "%llu", (unsigned long long)next);
+    struct rocks_space *s = &engine->space;
+    bool resizes = s->level_bytes[f->id] != level_size, retimes = s->level0[f->id] != level0;
     /* A large store has too many rows in memtables for the CPU's cache anyway, so one family may fill a whole flush. */
-    uint64_t unit = engine->space.scale > 1 ? engine->sizes.flush : engine->sizes.memtable;
-    snprintf(memtable, sizeof memtable, "%llu", (unsigned long long)unit * engine->space.scale);
-    set_options(f, f->id == ENGINE_TICK ? 1 : 2, names, (const char *const[]){ text, memtable });
-    engine->space.level_bytes[f->id] = next;
+    uint64_t memtable = s->scale > 1 ? engine->sizes.flush * s->scale : engine->sizes.memtable;
+    const struct {
+        const char *name;
+        uint64_t value;
+        bool differs;
+    } all[] = { { "max_bytes_for_level_base", level_size, resizes },
+                { "write_buffer_size", memtable, resizes && f->id != ENGINE_TICK },
+                { "level0_file_num_compaction_trigger", files[level0][0], retimes },
+                { "level0_slowdown_writes_trigger", files[level0][1], retimes },
+                { "level0_stop_writes_trigger", files[level0][2], retimes },
+                { "disable_auto_compactions", holds, s->is_held[f->id] != holds } };
+    enum { COUNT = sizeof all / sizeof *all };
+    const char *names[COUNT], *values[COUNT];
+    char texts[COUNT][24], *error = NULL;
+    int count = 0;
+    for (int i = 0; i < COUNT; i++) {
+        snprintf(texts[i], sizeof texts[i], "%llu", (unsigned long long)all[i].value);
+        names[count] = all[i].name;
+        values[count] = texts[i];
+        count += all[i].differs;
+    }
+    if (count == 0)
+        return;
+    rocksdb_set_options_cf(engine->db, engine->handles[f->id], count, names, values, &error);
+    rocksdb_free(error);
+    s->level_bytes[f->id] = level_size;
+    s->level0[f->id] = level0;
+    s->is_held[f->id] = holds;
     f->tree.base_level = (int)family_property(engine, f->id, "rocksdb.base-level");
 }
 
-/* Tells RocksDB when to compact level 0 by itself. It is held while that may not fit: deletes go on when the disk is
- * full, and each flush adds a file. */
-static void update_level0(struct family *f)
+/* Sets the size of the levels, from which the costs of compactions follow, and holds a family that lacks room. The size
+ * is raised no more than necessary: if it exceeds that of the last level, level 0 skips the empty levels, and its
+ * compaction needs much more room. `goes_on`: a steered compaction may be running. */
+static void prepare_family(struct family *f, bool goes_on)
 {
-    static const char *const names[] = { "level0_file_num_compaction_trigger",
-                                         "level0_slowdown_writes_trigger",
-                                         "level0_stop_writes_trigger" };
-    static const char *const values[][3] = { [LEVEL0_NORMAL] = { "8", "48", "64" },
-                                             [LEVEL0_LATE] = { "12", "48", "64" },
-                                             [LEVEL0_EAGER] = { "1", "1000", "1000" },
-                                             [LEVEL0_HELD] = { "1000", "1000", "1000" } };
-    _Static_assert(ROCKS_LEVEL0_FILES == 8 && ROCKS_LATE_FILES == 12 && ROCKS_DELAY_FILES == 48 &&
-                       ROCKS_STOP_FILES == 64 && NEVER == 1000,
-                   "as in `values`");
-    uint64_t most = *f->automatic + level_bytes(f, 0) + level_bytes(f, f->tree.base_level);
-    _Atomic enum rocks_level0 *now = &f->engine->space.level0[f->id];
-    enum rocks_level0 usual =
-        f->engine->space.scale >= ROCKS_LATE_SCALE ? LEVEL0_LATE : LEVEL0_NORMAL;
-    enum rocks_level0 next = f->eager                       ? LEVEL0_EAGER
-                             : lacking(f->engine, most) > 0 ? LEVEL0_HELD
-                                                            : usual;
-    if (next == usual)
-        *f->automatic = most;
-    if (*now == next)
+    const struct rocks_space *s = &f->engine->space;
+    uint64_t size = s->usual_level_bytes;
+    enum rocks_level0 level0 = s->level0[f->id];
+    for (uint64_t least = f->fits ? 0 : size_out_of_reach(f); size < least;)
+        size *= 2;
+    set_options(f, size, f->fits || level0 == LEVEL0_EAGER ? level0 : LEVEL0_HELD,
+                f->fits ? s->is_held[f->id] : !goes_on);
+    f->has_own_plans =
+        !f->fits && family_property(f->engine, f->id, "rocksdb.compaction-pending") != 0;
+}
+
+/* Lets RocksDB compact, if the family is free or steered. */
+static void release_family(struct family *f, bool goes_on)
+{
+    const struct rocks_space *s = &f->engine->space;
+    enum rocks_level0 usual = s->scale >= ROCKS_LATE_SCALE ? LEVEL0_LATE : LEVEL0_NORMAL;
+    set_options(f, s->level_bytes[f->id],
+                f->eager  ? LEVEL0_EAGER
+                : f->fits ? usual
+                          : LEVEL0_HELD,
+                !f->fits && !goes_on && f->starts == 0);
+}
+
+/* Shrinks the files of a small disk, so that a compaction needs a few percent of it. */
+static void fit_sizes(struct engine *engine)
+{
+    enum { DISK_SHARE = 50, FILES = 4 /* of a compaction */, COMPACTION_MIN = 1 << 20 };
+    struct rocks_sizes *sizes = &engine->sizes;
+    uint64_t available, total;
+    sizes->is_fitted =
+        env_disk_free(engine->env, engine->path, &available, &total, NULL) == ERR_OK && total > 0 &&
+        total / DISK_SHARE < sizes->compaction;
+    if (!sizes->is_fitted)
         return;
-    set_options(f, 3, names, values[next]);
-    *now = next;
+    sizes->compaction = u64_max(total / DISK_SHARE, COMPACTION_MIN);
+    sizes->file = u64_min(sizes->file, sizes->compaction / FILES);
 }
 
 void engine_rocks_space_open(struct engine *engine, const struct rocks_options *all, bool holds)
 {
-    uint64_t available;
-    engine->space.scale = 1;
+    enum { BLOCKS = 16 /* of a memtable, in a file */ };
+    struct rocks_space *s = &engine->space;
+    const struct rocks_sizes *sizes = &engine->sizes;
+    fit_sizes(engine);
+    s->scale = 1;
+    s->flush_bytes = sizes->flush;
+    s->running_bytes = ANY_COMPACTION_BYTES;
     /* held until the first engine_rocks_reclaim(): RocksDB would begin to compact at once */
-    holds = holds || env_disk_lacks(engine->env, engine->path, ANY_COMPACTION_BYTES, &available);
+    holds = holds || disk_account_lacks(NULL, engine->env, engine->path, DISK_FOR_ENGINE,
+                                        ANY_COMPACTION_BYTES) > 0;
     for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
         rocksdb_options_t *options = engine_rocks_options_of(all, i);
-        engine->space.level_bytes[i] = holds ? UINT64_C(1) << 44 : engine->sizes.level;
-        rocksdb_options_set_max_bytes_for_level_base(options, engine->space.level_bytes[i]);
-        if (!holds)
-            continue;
-        rocksdb_options_set_level0_file_num_compaction_trigger(options, NEVER);
-        rocksdb_options_set_level0_slowdown_writes_trigger(options, NEVER);
-        rocksdb_options_set_level0_stop_writes_trigger(options, NEVER);
-        engine->space.level0[i] = LEVEL0_HELD;
+        s->level_bytes[i] = sizes->level;
+        s->is_held[i] = holds;
+        rocksdb_options_set_max_bytes_for_level_base(options, sizes->level);
+        rocksdb_options_set_disable_auto_compactions(options, holds);
+        rocksdb_options_set_target_file_size_base(options, sizes->file);
+        rocksdb_options_set_max_compaction_bytes(options, sizes->compaction);
+        rocksdb_options_set_max_manifest_file_size(options, u64_max(sizes->file, MANIFEST_MIN));
+        /* a memtable counts with its whole blocks, which would have a MiB */
+        if (i != ENGINE_TICK && sizes->is_fitted &&
+            sizes->file < u64_min(sizes->memtable, BLOCKS << 20))
+            rocksdb_options_set_arena_block_size(options, sizes->file / BLOCKS);
     }
 }
 
@@ -534,9 +517,11 @@ static bool is_worth_compacting(const struct family *f, const struct garbage_fil
 {
     if (may_have_range_tombstones(f, file))
         return true;
+    if (f->makes_way && file->level == f->tree.base_level)
+        return true;
     uint64_t gain = garbage_gain(&f->tree, file);
     /* a level 0 that is held collects many files, of which each hides little */
-    bool is_short = f->request->disk_full || f->engine->space.level0[f->id] == LEVEL0_HELD;
+    bool is_short = f->request->disk_full || !f->fits;
     return gain >= GAIN_MIN && gain * (is_short ? COST_MAX_WHEN_FULL : COST_MAX) >=
                                    garbage_cost(&f->tree, file).all.bytes;
 }
@@ -582,7 +567,7 @@ static bool merge_for_reads(struct family *f)
             largest = g;
     }
     if (upper < UPPER_MIN || upper < all / UPPER_SHARE || f->request->disk_full ||
-        lacking(engine, ANY_COMPACTION_BYTES + all) > 0) {
+        engine_rocks_lacking(engine, ANY_COMPACTION_BYTES + all) > 0) {
         atomic_store(&engine->read_bytes[f->id], 0);
         *merging = false;
     } else if (*merging) {
@@ -649,6 +634,7 @@ static void start_flush(struct engine *engine, struct engine_reclaim *r)
 {
     bool is_flushing = engine_rocks_property_sum(engine, "rocksdb.num-immutable-mem-table") > 0;
     if (has_room(engine, ROCKS_FILL_BYTES, r)) {
+        r->is_busy = true;
         (void)!engine_rocks_request_flush(engine, NULL); /* the next call tries again */
     } else if (r->full == ENGINE_FULL_RUNNING && engine->space.full.newest == 0 && !is_flushing) {
         r->full = ENGINE_FULL_NONE;
@@ -671,6 +657,7 @@ static uint64_t newest_file(const rocksdb_livefiles_t *all)
 /* What one call knows of all families. */
 struct survey {
     uint64_t versions[ENGINE_FAMILIES], promised; /* as in struct family */
+    bool is_running;                              /* a compaction */
     const rocksdb_livefiles_t *files;
 };
 
@@ -690,7 +677,10 @@ static struct survey survey(struct engine *engine)
     last->versions = engine_rocks_property_sum(engine, FILES_VERSION);
     last->rows = engine_rocks_property_sum(engine, MEMTABLE_ROWS);
     uint64_t running = engine_rocks_property(engine, "rocksdb.num-running-compactions");
-    struct survey ret = { .promised = running * ANY_COMPACTION_BYTES };
+    if (running == 0)
+        engine->space.running_bytes = 0;
+    struct survey ret = { .promised = running * engine->space.running_bytes + running,
+                          .is_running = running > 0 };
     for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
         if (engine->tombstone_levels[i] != 0)
             engine_rocks_find_tombstones(engine, i);
@@ -705,19 +695,31 @@ static struct survey survey(struct engine *engine)
 static bool examine(struct engine *engine, struct survey *all, struct engine_reclaim *r,
                     bool *flush)
 {
+    struct rocks_space *s = &engine->space;
     bool waits = false;
-    uint64_t automatic = 0;
+    /* the largest compactions of two families, which may run together; the largest of a free one */
+    uint64_t largest = 0, second = 0, automatic = 0;
     for (enum engine_family id = 0; id < ENGINE_FAMILIES; id++) {
         struct family f = { .engine = engine,
                             .request = r,
                             .id = id,
                             .tree = engine_rocks_tree(engine, id, all->files),
                             .version = all->versions[id],
-                            .promised = &all->promised,
-                            .automatic = &automatic };
+                            .promised = &all->promised };
         for (int level = 0; level <= f.tree.last_level; level++)
             guess_statistics(&f, level);
-        update_level_size(&f);
+        uint64_t level0 = level_bytes(&f, 0), upper = level0 + base_bytes(&f);
+        bool is_roomy = engine_rocks_lacking(engine, 2 * ANY_COMPACTION_BYTES + upper) == 0;
+        uint64_t below = most_writes_below(&f, is_roomy), need = u64_max(upper, below);
+        second = u64_max(second, u64_min(largest, need));
+        largest = u64_max(largest, need);
+        f.fits = engine_rocks_lacking(engine, automatic + need) == 0;
+        automatic = u64_max(automatic, f.fits ? need : 0);
+        bool goes_on = all->is_running && !s->is_held[id] && s->level0[id] >= LEVEL0_EAGER;
+        prepare_family(&f, goes_on);
+        f.makes_way = !f.fits && f.tree.base_level < f.tree.last_level &&
+                      engine_rocks_lacking(engine, u64_max(level0, below)) == 0 &&
+                      engine_rocks_lacking(engine, upper) > 0;
         if (engine_has_user_rows(id))
             *flush = merge_for_reads(&f) || *flush;
         /* the recorded results of calls can be as large as the rows that these have removed */
@@ -727,9 +729,13 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
             *flush = needs_flush(&f, engine->space.surveyed.calls) || *flush;
         }
         *flush = merge_small_files(&f) || *flush;
-        update_level0(&f);
+        release_family(&f, goes_on);
+        r->is_busy = r->is_busy || f.starts > 0 ||
+                     (f.fits && family_property(engine, id, "rocksdb.compaction-pending") != 0);
         free(f.tree.files);
     }
+    s->running_bytes = u64_max(s->running_bytes, automatic);
+    r->compaction_bytes = u64_max(largest + second, s->running_bytes);
     return waits;
 }
 
@@ -742,6 +748,9 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     engine->caches.lent_bytes = r->lent_bytes < most ? r->lent_bytes : most;
     engine_rocks_caches_balance(&engine->caches);
     engine_rocks_keep_abandoned(engine);
+    r->unflushed_bytes = engine_rocks_unflushed_bytes(engine);
+    r->is_busy = engine_rocks_property(engine, "rocksdb.num-running-compactions") > 0 ||
+                 engine_rocks_property(engine, "rocksdb.num-running-flushes") > 0;
     if (r->holds)
         return;
     s->surveyed.calls++;
@@ -777,7 +786,8 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     rocksdb_livefiles_destroy(all);
     s->surveyed.calls = 0;
     /* Writes may be refused only because the memtables need room, and then nothing else flushes them. */
-    flush = flush || (r->disk_full && engine_rocks_unflushed_bytes(engine) >= 4 << 20);
+    flush =
+        flush || (r->disk_full && r->unflushed_bytes >= u64_min(4 << 20, engine->sizes.file / 2));
     if (flush)
         start_flush(engine, r);
 }

@@ -323,13 +323,12 @@ TEST(a_compaction_reserves_no_space_for_rows_that_it_drops)
 /* Leaves the disk `bytes` beside the room for a flush, and runs for a while. Returns true if a compaction has begun. */
 static bool compacts_with(struct db *db, uint64_t bytes)
 {
-    const char *files = "rocksdb.current-super-version-number";
     flush(db);
-    uint64_t before = engine_rocks_property(db->engine, files);
-    free_bytes = bytes + engine_rocks_property_sum(db->engine, "rocksdb.cur-size-all-mem-tables");
+    uint64_t before = file_numbers(db);
+    free_bytes = bytes + engine_rocks_unflushed_bytes(db->engine);
     db->reclaim.disk_full = true;
     run_seconds(db, 5);
-    return engine_rocks_property(db->engine, files) > before + 1; /* one is a change of options */
+    return file_numbers(db) != before;
 }
 
 TEST(small_rows_make_room_only_if_they_replace_large_ones)
@@ -773,7 +772,7 @@ TEST(restart_forgets_no_tombstones_in_files_without_statistics)
         write_keys(&db, 1000 + i, 1001 + i, 1, 10);
     }
     reopen_with(&db, (struct engine_config){ .open_files_max = 100, .holds_compactions = true });
-    db.engine->space.level0[ENGINE_DEFAULT] = LEVEL0_NORMAL; /* so RocksDB's trigger stays off */
+    set_option(&db, "level0_file_num_compaction_trigger", "1000");
     CHECK(files_up_to(&db, 0) > 8);
     run_seconds(&db, 10);
     CHECK(file_bytes(&db) < MIB);

@@ -157,6 +157,7 @@ void write_back_end(struct write_back *w)
 {
     struct write_back_table *table = w->active;
     uint64_t bytes = row_tree_bytes(table->rows);
+    disk_account_applied(w->account, bytes - table->bytes);
     w->bytes += bytes - table->bytes;
     w->waiting_bytes += bytes - table->bytes;
     table->bytes = bytes;

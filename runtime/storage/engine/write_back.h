@@ -16,6 +16,7 @@
 #pragma once
 
 #include "row_tree.h"
+#include "storage/disk_account.h"
 
 struct engine_back;
 
@@ -31,7 +32,8 @@ struct write_back {
     uint64_t bytes_max;               /* from which on a table is full */
     void (*before_drain)(void *user); /* may be NULL; set it before the first batch */
     void *user;
-    struct env_lock *lock; /* for the tree of `active`, and for changing the fields below */
+    struct disk_account *account; /* the same */
+    struct env_lock *lock;        /* for the tree of `active`, and for changing the fields below */
     struct write_back_table *active, *frozen; /* NULL: empty */
     bool is_full, is_writing, is_draining;    /* the first two: of `active` */
     uint64_t drained;                         /* the last batch that the engine has */

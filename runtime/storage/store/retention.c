@@ -32,7 +32,7 @@ const char *storage_log_exceeds(const struct storage *store, uint64_t data_bytes
     /* A start reads all segments: up to LONGEST times segments_max, or this fraction of a large store. */
     enum { LONGEST = 8, FRACTION = 20 };
     uint64_t segments = atomic_load(&store->segments), usual = store->config.limits.segments_max,
-             segment_bytes = store_wal_config(&store->config, NULL, 0).segment_bytes,
+             segment_bytes = store->segment_bytes,
              cache_bytes = store->config.engine_config.block_cache_bytes;
     if (segments > LONGEST * usual && segments * segment_bytes > data_bytes / FRACTION)
         return "number of segments";

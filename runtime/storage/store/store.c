@@ -149,18 +149,6 @@ err_t store_check_config(const struct storage_config *config, struct err *e)
                    (int)STORE_SEGMENT_MAX);
 }
 
-struct wal_config store_wal_config(const struct storage_config *config, const char *dir,
-                                   uint64_t incarnation)
-{
-    return (struct wal_config){
-        .dir = dir,
-        .segment_bytes = config->segment_bytes != 0 ? config->segment_bytes / WAL_BLOCK * WAL_BLOCK
-                                                    : STORE_SEGMENT,
-        .spares = config->spare_segments != 0 ? config->spare_segments : STORE_SPARES,
-        .incarnation = incarnation,
-    };
-}
-
 /* Checks for the mark PANIC, which a failed write leaves. `*marked`: it exists. ERR_PANIC_MARK: it
  * exists, and the config does not accept it. */
 static err_t check_panic(struct storage *store, bool *marked, struct err *e)
@@ -240,6 +228,7 @@ static err_t open_engine(struct storage *store, struct err *e)
         return rc;
     store->guard.noticed = store->config.has_other_replicas != NULL ? store_noticed_damage : NULL;
     store->ops = &store->guard.ops;
+    store_open_account(store);
     rc = store_resume_doubt(store, e);
     return rc == ERR_OK
                ? guard_open(&store->guard, store->env, store->config.engine, store->engine, e)

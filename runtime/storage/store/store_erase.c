@@ -9,6 +9,7 @@
  * them by key). The range of a COMMAND_CLEAR is hidden by the engine, and swept here in the background.
  * docs/internals/decisions/0004-bulk-data-moves-as-files.md has the reasons. */
 #include "base/must.h"
+#include "base/u64.h"
 #include "range.h"
 #include "store_int.h"
 
@@ -278,9 +279,12 @@ void store_erase_cleared(struct storage *store)
             hide_gaps(store, ns);
     }
     store->erase.waited = storage_has_hidden_rows(store) ? store->erase.waited + 1 : 0;
+    /* Tombstones claim their bytes twice. One batch of them is always written. */
+    uint64_t bytes = u64_min(store->config.limits.erase_bytes,
+                             disk_account_room(&store->account, DISK_FOR_DELETE) / 2 + 1);
     struct quota quota = {
         .drops = DROPS_MAX,
-        .bytes = store->erase.waited > WAIT_CALLS ? store->config.limits.erase_bytes : 0,
+        .bytes = store->erase.waited > WAIT_CALLS ? bytes : 0,
         .waits_for_backups = store->erase.waited <= BACKUP_WAIT_CALLS,
     };
     if (store->erase.waited > 0)

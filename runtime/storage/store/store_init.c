@@ -178,7 +178,7 @@ static err_t make_parts(struct env *env, const struct storage_config *config,
          *ident_path = store_path_join(config->path, "IDENT");
     char *init_mark = store_path_join(config->path, "INIT"),
          *stores_file = store_path_join(config->path, "STORES");
-    struct wal_config log = store_wal_config(config, wal, ident->incarnation);
+    struct wal_config log = store_wal_config(env, config, wal, ident->incarnation);
     struct storage_ident complete = *ident;
     if (complete.min_version == 0)
         complete.min_version = STORAGE_VERSION;

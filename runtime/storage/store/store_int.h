@@ -63,6 +63,7 @@ struct storage {
 
     struct store_stage log_stage;
     struct wal *wal;
+    uint64_t segment_bytes; /* of new segments */
     struct watermark *watermark;
     uint64_t watermark_at; /* env_now() when the last write of the watermark was tried */
     struct env_lock *wal_index_lock;
@@ -85,6 +86,7 @@ struct storage {
     struct store_stage syncing; /* the files of `changes` */
     struct changes changes;
 
+    struct disk_account account;
     struct {
         struct engine_reclaim reclaim;
         uint64_t begun; /* `requested` when the last full compaction began */
@@ -149,8 +151,6 @@ char *store_path_join(const char *path, const char *name);
 MUST_USE err_t store_lock_directory(struct env *env, const char *path, struct env_file **ret,
                                     struct err *e);
 MUST_USE err_t store_check_config(const struct storage_config *config, struct err *e);
-struct wal_config store_wal_config(const struct storage_config *config, const char *dir,
-                                   uint64_t incarnation);
 
 /* store_init.c */
 
@@ -307,6 +307,12 @@ void store_erase_note(struct storage *store, const struct command *command);
 void store_erase_cleared(struct storage *store);
 
 /* ---- store_space.c ---- */
+
+/* Lets the open engine use the account of disk space. */
+void store_open_account(struct storage *store);
+/* On a small disk the segments are smaller than the config says. */
+struct wal_config store_wal_config(struct env *env, const struct storage_config *config,
+                                   const char *dir, uint64_t incarnation);
 
 /* Begin and end a piece of background work in the calling thread. The end counts the last slice of env_pace() and
  * pauses for it: many pieces are shorter than one slice. */

@@ -77,8 +77,7 @@ static bool oldest_is_unused(struct storage *store)
 static err_t free_unused_segments(struct storage *store, struct err *e)
 {
     uint64_t newest = wal_segment(store->wal), began = env_now(store->env);
-    uint64_t last = wal_oldest(store->wal) +
-                    FREE_BYTES / store_wal_config(&store->config, NULL, 0).segment_bytes;
+    uint64_t last = wal_oldest(store->wal) + FREE_BYTES / store->segment_bytes;
     err_t rc = ERR_OK;
     bool goes_on = true;
     while (rc == ERR_OK && goes_on && wal_oldest(store->wal) < newest &&
@@ -152,8 +151,7 @@ static err_t flush_if_log_is_long(struct storage *store, struct err *e)
     bool is_long = atomic_load(&store->segments) > (store->space.reclaim.disk_full ? 1 : usual);
     if (is_long && written <= store->flush_at_wal_bytes && !oldest_segment_needs_flush(store))
         return ERR_OK;
-    store->flush_at_wal_bytes =
-        written + usual * store_wal_config(&store->config, NULL, 0).segment_bytes;
+    store->flush_at_wal_bytes = written + usual * store->segment_bytes;
     return is_long ? storage_flush(store, e) : ERR_OK;
 }
 

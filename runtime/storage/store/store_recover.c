@@ -311,7 +311,9 @@ static err_t load_locals(struct storage *store, const struct recovery *recovery,
 static err_t read_log(struct storage *store, struct recovery *recovery, struct err *e)
 {
     struct wal_config config =
-        store_wal_config(&store->config, store->wal_path, store->ident.incarnation);
+        store_wal_config(store->env, &store->config, store->wal_path, store->ident.incarnation);
+    config.account = &store->account;
+    store->segment_bytes = config.segment_bytes;
     store->wal_index.replaying = true;
     err_t rc = wal_open(store->env, &config, replay_record, recovery, &store->wal, e);
     wal_index_end_replay(&store->wal_index);

@@ -4,7 +4,6 @@
 
 #include <sys/statvfs.h>
 
-#include "flush_room.h"
 #include "storage/rows.h"
 #include "store_int.h"
 #include "uv/world.h"
@@ -183,16 +182,13 @@ TEST(the_log_leaves_room_for_a_flush_and_then_reuses_its_segments)
     struct storage *store = machine.store;
     struct err e = { 0 };
     CHECK_OK(storage_preallocate(store, &e), e);
-    CHECK_EQ(storage_preallocation_bytes(store), 0);
     for (uint64_t round = 0; wal_spares(store->wal) == STORE_SPARES; round++)
         write_round(&machine, round, 100);
-    CHECK_EQ(storage_preallocation_bytes(store), machine.config.segment_bytes);
     blocks = (8 << 20) / 4096; /* enough for many segments */
-    storage_leave_room(store, 8 << 20);
+    disk_account_measured(&store->account, &(struct disk_measurement){ .unflushed = 8 << 20 });
     storage_reclaim(store, /* disk_full */ true);
     CHECK_EQ(storage_preallocate(store, &e), ERR_DISK_FULL);
     CHECK_OK(solo_maintain(store, &e), e);
-    CHECK_EQ(storage_preallocation_bytes(store), 0);
     CHECK_OK(storage_preallocate(store, &e), e);
     blocks = 1 << 30;
     machine_free(&machine);

@@ -1,7 +1,8 @@
 /* Frees the disk space of deleted rows: by itself, and completely when an administrator asks for it. */
 #include "storage/rows.h"
 
-#include "flush_room.h"
+#include "base/u64.h"
+#include "engine/engine_front.h"
 #include "store_int.h"
 
 void storage_reclaim(struct storage *store, bool disk_full)
@@ -24,31 +25,45 @@ void storage_reclaim(struct storage *store, bool disk_full)
     r->lent_bytes = store_long_index_bytes(store) + storage_changes_stats(store).memory_bytes;
     r->holds = r->holds && store->doubt.is_on;
     store->ops->reclaim(store->engine, r);
+    disk_account_compactions(&store->account, r->compaction_bytes, r->unflushed_bytes, r->is_busy);
     if (r->lacks_bytes > 0 && !lacked_room)
         logger_warn(store->log_to,
                     "the space of deleted keys cannot be freed, because the disk has no room for a "
-                    "compaction: delete the ballast file, or free space in another way",
+                    "compaction: remove the file BALLAST, drop a namespace, or free other space",
                     logger_u64("missing_bytes", r->lacks_bytes));
     atomic_store(&store->space.lacks_bytes, r->full_lacks_bytes);
     if (r->full == ENGINE_FULL_NONE)
         atomic_store(&store->space.ended, store->space.begun);
 }
 
-void storage_leave_room(struct storage *store, uint64_t bytes)
+void store_open_account(struct storage *store)
 {
-    wal_leave_room(store->wal, bytes);
+    ((struct engine_front *)store->engine)->tables.account = &store->account;
 }
 
-uint64_t storage_preallocation_bytes(struct storage *store)
+struct disk_account *storage_account(struct storage *store)
 {
-    return wal_missing_bytes(store->wal);
+    return &store->account;
 }
 
-uint64_t storage_working_bytes(const struct storage *store)
+/* A power of two, so that the size stays the same if that of the file system varies. */
+struct wal_config store_wal_config(struct env *env, const struct storage_config *config,
+                                   const char *dir, uint64_t incarnation)
 {
-    uint64_t memtables = store->config.engine_config.memtable_bytes;
-    return 2 * (store_wal_config(&store->config, NULL, 0).segment_bytes +
-                (memtables != 0 ? memtables : ENGINE_MEMTABLE_BYTES));
+    enum { DISK_SHARE = 64, FITTED_MIN = 2 << 20 };
+    uint64_t chosen = config->segment_bytes != 0 ? config->segment_bytes / WAL_BLOCK * WAL_BLOCK
+                                                 : STORE_SEGMENT,
+             most = STORE_SEGMENT_MAX, available, total;
+    if (env_disk_free(env, config->path, &available, &total, NULL) == ERR_OK && total > 0)
+        while (most > FITTED_MIN && most > total / DISK_SHARE)
+            most /= 2;
+    return (struct wal_config){
+        .dir = dir,
+        .segment_bytes = u64_min(chosen, most),
+        .capacity_bytes = chosen,
+        .spares = config->spare_segments != 0 ? config->spare_segments : STORE_SPARES,
+        .incarnation = incarnation,
+    };
 }
 
 struct env_budget *storage_budget(struct storage *store)

@@ -74,12 +74,19 @@ static void write_keys(struct db *db, unsigned from, unsigned to, unsigned step,
 
 static void wait_until_idle(struct db *db)
 {
+    enum { PENDING = 1 }; /* in `busy` */
     static const char *const busy[] = { "rocksdb.num-immutable-mem-table",
                                         "rocksdb.compaction-pending", "rocksdb.num-running-flushes",
                                         "rocksdb.num-running-compactions" };
     for (unsigned tries = 0, idle = 0; idle < 8; tries++) {
         CHECK(tries < 400000);
-        idle = engine_rocks_property_sum(db->engine, busy[tries % 4]) == 0 ? idle + 1 : 0;
+        uint64_t sum = 0, value;
+        for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++)
+            if ((tries % 4 != PENDING || !db->engine->space.is_held[i]) &&
+                rocksdb_property_int_cf(db->engine->db, db->engine->handles[i], busy[tries % 4],
+                                        &value) == 0)
+                sum += value;
+        idle = sum == 0 ? idle + 1 : 0;
         usleep(250);
     }
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "base/u64.h"
 
 static struct wal *wal_new(struct env *env, const struct wal_config *config)
 {
@@ -53,6 +54,12 @@ err_t wal_fail(struct wal *wal, err_t rc)
 {
     atomic_store(&wal->broken, true);
     return rc;
+}
+
+/* Returns true if the segments are smaller than the user has chosen, because the disk is small. */
+static bool is_fitted(const struct wal *wal)
+{
+    return wal->config.segment_bytes < wal->config.capacity_bytes;
 }
 
 /* ---- Spare segments ---- */
@@ -108,15 +115,6 @@ size_t wal_spares(struct wal *wal)
     return count;
 }
 
-uint64_t wal_missing_bytes(struct wal *wal)
-{
-    env_lock_enter(wal->lock);
-    size_t files = wal->spare_count + wal->freed_count;
-    env_lock_leave(wal->lock);
-    return files < wal->config.spares ? (wal->config.spares - files) * wal->config.segment_bytes
-                                      : 0;
-}
-
 /* Frees all spare segments if one of them does not have the configured size. It begins with the newest one, so that the
  * numbers of the segments have no gap if an error or a crash ends the loop. */
 static err_t free_spares_if_size_differs(struct wal *wal, struct err *e)
@@ -134,6 +132,9 @@ static err_t free_spares_if_size_differs(struct wal *wal, struct err *e)
             wal->spare_count--;
         }
     }
+    /* Freed files may be too large for reuse, and a start on a full disk needs their space for its first flush. */
+    while (is_fitted(wal) && wal->freed_count > 0 && rc == ERR_OK)
+        rc = wal_segment_remove_freed(wal, wal->freed[--wal->freed_count], e);
     return rc;
 }
 
@@ -167,9 +168,8 @@ static err_t ensure_room(struct wal *wal, struct wal_segment *segment, uint64_t 
  * full. */
 static bool is_reserved_spare(const struct wal *wal)
 {
-    uint64_t available, need = wal->config.segment_bytes + atomic_load(&wal->left_bytes);
     return !wal->last_spare_allowed && wal->spare_count == 1 && wal->freed_count == 0 &&
-           env_disk_lacks(wal->env, wal->dir, need, &available);
+           wal_segment_lacks_room(wal, 1);
 }
 
 /* Continues the log in the next spare segment. Creates one if there is none, and replaces it by a larger one if it has
@@ -233,7 +233,7 @@ err_t wal_open(struct env *env, const struct wal_config *config, wal_visit *visi
 
 size_t wal_capacity(const struct wal *wal)
 {
-    uint64_t room = wal->config.segment_bytes - WAL_BLOCK;
+    uint64_t room = u64_max(wal->config.segment_bytes, wal->config.capacity_bytes) - WAL_BLOCK;
     return room < WAL_BATCH_MAX ? (size_t)room : WAL_BATCH_MAX;
 }
 
@@ -251,6 +251,12 @@ static err_t check_partial_write(struct wal *wal, const struct wal_segment *segm
     return rc == ERR_CORRUPTION ? err_wrap(e, ERR_DISK_FULL, "no room for a log batch") : rc;
 }
 
+/* A segment from before the log was fitted to a small disk ends early, so that its space is freed soon. */
+static uint64_t usable_bytes(const struct wal *wal, const struct wal_segment *segment)
+{
+    return is_fitted(wal) ? u64_min(segment->bytes, wal->config.segment_bytes) : segment->bytes;
+}
+
 err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, struct err *e)
 {
     if (wal_broken(wal))
@@ -263,7 +269,7 @@ err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, stru
         /* The segment is still empty. If it is too small, it is replaced. Going on to the next segment would be wrong:
          * reading the log stops at an empty one. */
         rc = ensure_room(wal, segment, bytes, e);
-    else if (batch->rc == ERR_OK && wal->end + bytes > segment->bytes)
+    else if (batch->rc == ERR_OK && wal->end + bytes > usable_bytes(wal, segment))
         rc = rotate(wal, bytes, e);
     if (rc != ERR_OK)
         return rc;
@@ -282,6 +288,7 @@ err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, stru
         return wal_fail(wal, rc);
     wal->offset = wal->end;
     wal->end += bytes;
+    disk_account_written(wal->config.account, bytes);
     *number = ++wal->last_batch;
     return ERR_OK;
 }

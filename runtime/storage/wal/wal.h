@@ -21,6 +21,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "env/env.h"
+#include "storage/disk_account.h"
 #include "wal_batch.h"
 #include "wal_format.h"
 
@@ -35,6 +36,8 @@ struct wal_config {
     uint64_t segment_bytes; /* size of new segments: two or more blocks of WAL_BLOCK bytes */
     uint32_t spares;        /* how many spare segments wal_preallocate() keeps */
     uint64_t incarnation;
+    uint64_t capacity_bytes;      /* for wal_capacity(), if that may exceed `segment_bytes` */
+    struct disk_account *account; /* may be NULL */
 };
 
 /* The location of a record, during a replay. */
@@ -60,8 +63,8 @@ void wal_close(struct wal *wal); /* closes files, writes nothing; NULL is allowe
  * ERR_DISK_FULL: a shortage of disk space or another resource. After any other error, also ERR_NOMEM, wal_broken()
  * tells whether the log can still be written. */
 MUST_USE err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, struct err *e);
-/* Returns the size of the largest batch, with padding, that fits into a segment of the configured size; at most
- * WAL_BATCH_MAX. */
+/* Returns the size of the largest batch, with padding, that fits into a segment of the configured size, or of
+ * `capacity_bytes`; at most WAL_BATCH_MAX. */
 size_t wal_capacity(const struct wal *wal);
 bool wal_broken(const struct wal *wal);
 
@@ -107,10 +110,6 @@ size_t wal_spares(struct wal *wal);             /* how many spare segments there
 void wal_allow_last_spare(struct wal *wal, bool allowed);
 /* While this is set, a freed file is kept only in place of a missing spare segment. Any thread may call it. */
 void wal_set_disk_full(struct wal *wal, bool is_full);
-/* From now on, a new file is created only if `bytes` of the disk stay free. Any thread may call it. */
-void wal_leave_room(struct wal *wal, uint64_t bytes);
-/* Returns the size of the missing spare segments for which there is no freed file. Any thread may call it. */
-uint64_t wal_missing_bytes(struct wal *wal);
 /* Frees the oldest segment, durably. It must not be the segment that is being written. Waits until no cursor reads it.
  * ERR_DISK_FULL: a shortage; the segment is still the oldest one, but cursors may get ERR_NOT_FOUND for it. */
 MUST_USE err_t wal_free_oldest(struct wal *wal, struct err *e);

@@ -44,7 +44,6 @@ struct wal {
     uint64_t next_segment; /* number of the next segment that will be created */
     bool preparing;        /* a thread is creating a spare segment; only one may */
     _Atomic bool broken, is_disk_full;
-    _Atomic uint64_t left_bytes; /* set by wal_leave_room() */
 };
 
 /* ---- wal_segment.c ---- */
@@ -65,6 +64,8 @@ MUST_USE err_t wal_segment_make(struct wal *wal, uint64_t number, uint64_t from,
                                 struct wal_segment *ret, struct err *e);
 /* Renames a segment's file to .free, durably, and closes it. ERR_DISK_FULL: a shortage; repeat the call. */
 MUST_USE err_t wal_segment_free(struct wal *wal, struct wal_segment *segment, struct err *e);
+/* Returns true if the disk has no room for so many new segments. */
+bool wal_segment_lacks_room(const struct wal *wal, unsigned count);
 /* Returns true if the log should keep `count` freed files for reuse. Call it with the lock held. */
 bool wal_segment_keeps_freed(const struct wal *wal, size_t count);
 /* Removes a freed file that is not in `freed`. */

@@ -167,21 +167,10 @@ err_t wal_segment_open(struct wal *wal, struct wal_segment *segment, struct err 
 
 /* ---- Making and freeing ---- */
 
-void wal_leave_room(struct wal *wal, uint64_t bytes)
+bool wal_segment_lacks_room(const struct wal *wal, unsigned count)
 {
-    atomic_store(&wal->left_bytes, bytes);
-}
-
-/* Returns ERR_DISK_FULL if the disk has no room for `bytes` more. Without this check, a segment would fill the disk,
- * and a flush of the storage engine could fail. */
-static err_t check_room(const struct wal *wal, uint64_t bytes, struct err *e)
-{
-    uint64_t available, left = atomic_load(&wal->left_bytes);
-    if (!env_disk_lacks(wal->env, wal->dir, bytes + left, &available))
-        return ERR_OK;
-    return err_set(e, ERR_DISK_FULL,
-                   "a new log segment takes %" PRIu64 " bytes, the disk has %" PRIu64 " free",
-                   bytes, available > left ? available - left : 0);
+    return disk_account_lacks(wal->config.account, wal->env, wal->dir, DISK_FOR_FILE,
+                              count * wal->config.segment_bytes) > 0;
 }
 
 static err_t fill_with_zeros(struct env_file *file, uint64_t bytes, struct err *e)
@@ -199,6 +188,21 @@ static err_t fill_with_zeros(struct env_file *file, uint64_t bytes, struct err *
             rc = env_file_sync(file, e);
     }
     free(zeros);
+    return rc;
+}
+
+/* The caller closes `*ret`, also after an error. */
+static err_t create_file(struct wal *wal, const char *path, uint64_t bytes, struct env_file **ret,
+                         struct err *e)
+{
+    unsigned flags = ENV_OPEN_READ | ENV_OPEN_WRITE | ENV_OPEN_CREATE | ENV_OPEN_TRUNCATE;
+    err_t rc = disk_account_claim(wal->config.account, wal->env, wal->dir, DISK_FOR_FILE, bytes, e);
+    if (rc != ERR_OK)
+        return rc;
+    rc = env_file_open(wal->env, path, flags, ret, e);
+    if (rc == ERR_OK)
+        rc = fill_with_zeros(*ret, bytes, e);
+    disk_account_settle(wal->config.account, bytes);
     return rc;
 }
 
@@ -258,14 +262,8 @@ err_t wal_segment_make(struct wal *wal, uint64_t number, uint64_t from, uint64_t
     if (from != 0)
         rc = recycle(wal, from, unfinished, &file, e);
     /* there is no file to recycle */
-    if (rc == ERR_NOT_FOUND) {
-        unsigned flags = ENV_OPEN_READ | ENV_OPEN_WRITE | ENV_OPEN_CREATE | ENV_OPEN_TRUNCATE;
-        rc = check_room(wal, bytes, e);
-        if (rc == ERR_OK)
-            rc = env_file_open(wal->env, unfinished, flags, &file, e);
-        if (rc == ERR_OK)
-            rc = fill_with_zeros(file, bytes, e);
-    }
+    if (rc == ERR_NOT_FOUND)
+        rc = create_file(wal, unfinished, bytes, &file, e);
     if (rc == ERR_OK)
         rc = write_header(wal, file, number, bytes, &seed, e);
     if (rc == ERR_OK)
@@ -312,14 +310,12 @@ void wal_set_disk_full(struct wal *wal, bool is_full)
  * writes. */
 bool wal_segment_keeps_freed(const struct wal *wal, size_t count)
 {
-    uint64_t available;
     if (atomic_load(&wal->is_disk_full))
         return count + wal->spare_count <= wal->config.spares;
     return count + wal->spare_count <= (size_t)wal->config.spares + 1 ||
            (count <= BUSY_FREED_MAX && wal->rotated_at != 0 &&
             env_now(wal->env) - wal->rotated_at < BUSY_NS &&
-            !env_disk_lacks(wal->env, wal->dir, 2 * BUSY_FREED_MAX * wal->config.segment_bytes,
-                            &available));
+            !wal_segment_lacks_room(wal, 2 * BUSY_FREED_MAX));
 }
 
 err_t wal_segment_remove_freed(struct wal *wal, uint64_t number, struct err *e)

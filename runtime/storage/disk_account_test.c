@@ -1,0 +1,80 @@
+#include "base/test.h"
+
+#include "base/prng.h"
+#include "storage/disk_account.h"
+#include "testing/fixture.h"
+
+enum { MIB = 1 << 20, TOTAL = 1000 * MIB };
+
+static void measure(struct disk_account *a, uint64_t available, uint64_t unflushed)
+{
+    disk_account_measured(a, &(struct disk_measurement){ TOTAL, available, unflushed,
+                                                         .reserve_percent = 5,
+                                                         .has_compactions = true });
+}
+
+TEST(uses_give_way_in_their_order)
+{
+    struct prng prng;
+    prng_seed(&prng, 1);
+    for (unsigned i = 0; i < 10000; i++) {
+        struct disk_account a = { 0 };
+        measure(&a, prng_below(&prng, TOTAL), prng_below(&prng, 64 * MIB));
+        disk_account_compactions(&a, prng_below(&prng, TOTAL / 2), 0, prng_chance(&prng, 1, 2));
+        disk_account_applied(&a, prng_below(&prng, 16 * MIB));
+        for (enum disk_use use = DISK_FOR_FILE; use <= DISK_FOR_CHANGES; use++)
+            CHECK(disk_account_room(&a, use) <= disk_account_room(&a, use - 1));
+    }
+}
+
+TEST(a_row_takes_room_for_its_flush_and_its_compaction)
+{
+    struct disk_account a = { 0 };
+    measure(&a, 500 * MIB, 0);
+    uint64_t before = disk_account_room(&a, DISK_FOR_DELETE);
+    disk_account_applied(&a, 10 * MIB);
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), before - 20 * MIB);
+    measure(&a, 490 * MIB, 0); /* it is flushed, and the engine has not looked at its files yet */
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), before - 20 * MIB);
+    disk_account_compactions(&a, 0, 0, /* is_busy */ false);
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), before - 10 * MIB);
+}
+
+TEST(deletes_wait_only_for_an_engine_that_works)
+{
+    struct disk_account a = { 0 };
+    measure(&a, 40 * MIB, 0);
+    disk_account_compactions(&a, 100 * MIB, 0, /* is_busy */ true);
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), 0);
+    disk_account_compactions(&a, 100 * MIB, 0, /* is_busy */ false);
+    uint64_t room = disk_account_room(&a, DISK_FOR_DELETE);
+    CHECK(room > MIB && room < 4 * MIB);
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_WRITE), 0);
+    CHECK(disk_account_full_below(&a) > 100 * MIB);
+    disk_account_written(&a, room);
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), 0);
+}
+
+TEST(two_claims_never_get_the_same_room)
+{
+    struct fixture f = fixture_ready(1);
+    struct disk_account a = { 0 };
+    uint64_t available, total;
+    CHECK_EQ(env_disk_free(f.env, "/store", &available, &total, NULL), ERR_OK);
+    uint64_t most = available / 4 * 3;
+    CHECK_EQ(disk_account_claim(&a, f.env, "/store", DISK_FOR_FILE, most, NULL), ERR_OK);
+    CHECK_EQ(disk_account_claim(&a, f.env, "/store", DISK_FOR_FILE, most, NULL), ERR_DISK_FULL);
+    CHECK_EQ(disk_account_lacks(&a, f.env, "/store", DISK_FOR_ENGINE, most), 2 * most - available);
+    disk_account_settle(&a, most);
+    CHECK_EQ(disk_account_lacks(&a, f.env, "/store", DISK_FOR_ENGINE, most), 0);
+    fixture_free(&f);
+}
+
+TEST(a_disk_of_unknown_size_has_room)
+{
+    struct disk_account a = { 0 };
+    disk_account_compactions(&a, TOTAL, 0, /* is_busy */ false);
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_WRITE), UINT64_MAX);
+}
+
+TEST_MAIN()
