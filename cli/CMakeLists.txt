@@ -70,7 +70,6 @@ install(FILES flotilla.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion
 install(DIRECTORY ${CMAKE_SOURCE_DIR}/lua DESTINATION ${CMAKE_INSTALL_DATADIR}/flotilla COMPONENT server)
 install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs ${CMAKE_SOURCE_DIR}/examples DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server
   PATTERN specs EXCLUDE PATTERN traps.md EXCLUDE PATTERN mutations.md EXCLUDE) # these need the source tree
-include(${CMAKE_SOURCE_DIR}/cmake/moved_pages.cmake)
 install(FILES ${CMAKE_SOURCE_DIR}/README.md ${CMAKE_SOURCE_DIR}/ARCHITECTURE.md ${CMAKE_SOURCE_DIR}/CHANGELOG.md
   DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server)
 # For clients in other languages.
