@@ -432,10 +432,8 @@ int cli_main(struct cli *cli, int argc, char **argv)
     int name_words = 0;
     const struct cli_command *command = find_command(rest, words, &name_words);
     cli->command = NULL;
-    if (command == NULL || repository_gives_way(command, rest, words))
-        code = cli_run_in_lua(cli, rest, words, help);
-    if (command == NULL || code != -1) /* -1: no verb has taken the name */
-        return finish(cli, code);
+    if (command == NULL)
+        return finish(cli, cli_run_in_lua(cli, rest, words, help));
     cli->command = command;
     int first = name_words;
     code = cli_parse(cli, rest, words, &first, &help);

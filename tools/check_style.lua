@@ -191,8 +191,7 @@ local private_words = {
 local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
   ['led' .. 'ger'] = { '^examples/apps/', '^docs/%a+/procedures%.md$', '^tests/CMakeLists%.txt$' },
-  ['wi' .. 'sh'] = { '^proto/', '^docs/reference/wire', '/cluster_changes%.c$', '^runtime/script/README', '/readable%.c$',
-    '^spec/sim/aliases_spec', '^tests/upgrade/formats%.txt$' },
+  ['wi' .. 'sh'] = { '^proto/', '^docs/reference/wire', '^CHANGELOG' },
   ['boo' .. 'ts'] = { '^proto/', '^docs/reference/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$',
     '%.pb%.go$' },
   ['unw' .. 'ell'] = { '^docs/reference/own%-policy', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$' },

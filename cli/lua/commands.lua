@@ -19,12 +19,6 @@ local ORDER = 'init join start kv txn call app lease lock elect watch redis back
   .. 'cluster region catalog policy plan fault admin recover namespace quota console cert token user audit demo sim help'
 local VERBS_FIRST = { config = true, cluster = true, policy = true } -- in other groups they follow the commands in C
 
--- The commands in C that are newer than some users' verbs: see repository_gives_way().
-commands.giving_way = {
-  ['backup init'] = true, ['backup list'] = true, ['backup prune'] = true, ['backup run'] = true, ['backup follow'] = true,
-  ['backup changes'] = true,
-}
-
 local PLACEHOLDERS = { number = 'N', integer = 'N', u64 = 'N', ids = 'N,...', table = 'JSON', boolean = 'true|false' }
 
 -- Limits for what a node says about its verbs.
@@ -200,7 +194,7 @@ function commands.add_from_node(words, is_brief)
         args[#args + 1] = name and { name = name, type = kind, required = bracket == '' }
       end
       local c = command_of({ name = row.verb, doc = line_of(row.doc), args = args }, { is_from_node = true })
-      if shipped or commands.giving_way[c.name] then by_name[c.name] = c else commands.add(c) end
+      if shipped then by_name[c.name] = c else commands.add(c) end
     end
   end
   return type(rows) == 'table'

@@ -21,7 +21,7 @@ end
 ---@return boolean?
 local function may_give_way(words)
   local c = named_by(words)
-  return c and (c.verb and c.verb.gives_way or commands.giving_way[c.name])
+  return c and c.verb and c.verb.gives_way
 end
 
 --- Prints the help for the whole program, a command, or a group of commands.
@@ -169,7 +169,6 @@ local function dispatch(words, wants_help)
   if may_give_way(words) then commands.add_from_node(words, true) end
   local has_node = not named_by(words) and commands.add_from_node(words, is_group_help or looks_like_mistake(words))
   local c, name_words = named_by(words)
-  if c and commands.giving_way[c.name] and not c.verb then return -1 end -- cli_main() runs it
   if c then return run(commands.in_full(c), name_words, words) end
   if is_group_help and commands.group(words[1])[1] then return cli.print(help.group(words[1])) end
   return refuse(words, has_node)

@@ -56,14 +56,6 @@ static int run_action(struct cli *cli, int argc, char **argv)
     return code;
 }
 
-bool repository_gives_way(const struct cli_command *c, int count, char **words)
-{
-    for (int i = 0; i < count; i++)
-        if (strncmp(words[i], "--key", strlen("--key")) == 0) /* also --keys */
-            return false;
-    return c->run == run_action && getenv("FLOTILLA_BACKUP_KEY") == NULL;
-}
-
 /* clang-format off */
 #define KEEP_OPTIONS \
     { "keep", 0, "DURATION", "keep the backups for every moment of this past time, such as 14d" }, \

@@ -23,8 +23,6 @@ extern const struct cli_command cli_repository_commands[];
 
 /* Returns true if the first argument of the command is a folder or URL, or if the command has one of these options. */
 bool repository_is_meant(const struct cli *cli, const char *name);
-/* Returns true if a user's verb with the name of `c` comes first: `c` is in the table above, and no key is named. */
-bool repository_gives_way(const struct cli_command *c, int count, char **words);
 /* Runs a function of lua/repository/actions.lua with the arguments and options of the command. Returns the exit code.
  * `ret` gets its result, and may be NULL. */
 int repository_run(struct cli *cli, const char *action, int argc, char **argv, struct value *ret);

@@ -37,7 +37,7 @@ groups:
           help: "Request `/readyz` at {{ $labels.instance }} for the reason. Then fix the clock, the disk or the connection to the other stores. See docs/reference/troubleshooting.md."
       - alert: FlotillaNoPdLeader
         # Nodes of the first release have only the alias. The leader may be in another job, such as that of its zone.
-        expr: sum by (job, cluster, cluster_id) ((flotilla_pd_is_leader or flotilla_pd_drives) * on (job, cluster, instance) group_left (cluster_id) flotilla:node) < 1 unless on (cluster_id) (flotilla_cluster_info and ignoring (cluster_id) flotilla_pd_is_leader == 1)
+        expr: sum by (job, cluster, cluster_id) (flotilla_pd_is_leader * on (job, cluster, instance) group_left (cluster_id) flotilla:node) < 1 unless on (cluster_id) (flotilla_cluster_info and ignoring (cluster_id) flotilla_pd_is_leader == 1)
         for: 1m
         labels: { severity: critical }
         annotations:

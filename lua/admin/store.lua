@@ -123,14 +123,13 @@ return {
       detail = [[
 Any node can answer. last_heartbeat_ms: milliseconds since the last heartbeat; starts: how often the store was
 started; incoming, outgoing: replicas that are being moved to the store, and away from it.
-A terminal shows the columns that fit. In a pipe the table has the old names heard_ms, coming and going, for scripts
-that read it. JSON and Lua have both names. version: the newest cluster version that the store's program knows;
-release, commit: which program that is.
+version: the newest cluster version that the store's program knows; release, commit: which program that is.
+A terminal shows the columns that fit.
 Without a PD leader the command fails, but still shows which stores the node is connected to.
 ]],
       examples = { 'flotilla store list', 'flotilla store list -o json' },
-      columns = 'id address state heard_ms regions leaders held starts coming going capacity_bytes available_bytes reads_per_s '
-        .. 'writes_per_s labels version flags release commit',
+      columns = 'id address state last_heartbeat_ms regions leaders held starts incoming outgoing capacity_bytes available_bytes '
+        .. 'reads_per_s writes_per_s labels version flags release commit',
     },
   },
   {

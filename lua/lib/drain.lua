@@ -129,7 +129,7 @@ local function count_left(cli, ids)
   for _, store in ipairs(stores or {}) do
     if is_drained[tostring(store.id)] then
       if store.state == 'up' or store.state == 'down' then cli.fail(cli.NO, 'somebody has ended the drain of store %s', store.id) end
-      left, moving = left + store.regions, moving + store.going
+      left, moving = left + store.regions, moving + store.outgoing
     end
   end
   return stores and left, moving

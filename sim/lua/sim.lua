@@ -59,14 +59,14 @@ local sim = {}
 ---@field params? table                 as in a node's config: { split = { max_bytes = 1e6 } }
 ---@field limits? { instructions: number?, memory_bytes: number? }  for one run of a policy; default: those of a node
 ---@field time_of_day? string           UTC at the start, such as '08:30'; default: midnight
----@field separate_namespaces? boolean  the nodes' option region.separate_namespaces; default: false
+---@field separate_namespaces? boolean  the nodes' option region.separate_namespaces; default: true
 ---@field lease_reads? boolean          the nodes' option region.lease_reads; default: false
 ---@field log? string                   'info', 'warn', ...: writes the nodes' logs to standard error
 
 local OPTIONS = { seed = 'number', stores = 'number or table', zones = 'number', policies = 'string', policy = 'string',
   rules = 'table', params = 'table', limits = 'table', time_of_day = 'string', log = 'string', capture = 'string',
-  redis = 'boolean', replay = 'boolean or number', quotas = 'table', separate_namespaces = 'boolean' }
-local ADDED_OPTIONS = { distances = 'string', lease_reads = 'boolean' }
+  redis = 'boolean', replay = 'boolean or number', quotas = 'table', separate_namespaces = 'boolean',
+  distances = 'string', lease_reads = 'boolean' }
 local LIMITS = { instructions = 'number', memory_bytes = 'number' }
 
 local function default_seed()
@@ -136,13 +136,14 @@ end
 ---@param options? Sim.Options
 ---@return Sim.Cluster  ready: the PD leader has heartbeats of every store, and every region has its replicas
 function sim.cluster(options)
-  local o = tables.check_options('sim.cluster', options or {}, OPTIONS, ADDED_OPTIONS)
+  local o = tables.check_options('sim.cluster', options or {}, OPTIONS)
   if o.replay and not o.capture then error("sim.cluster: the option 'replay' needs a 'capture'", 0) end
   local stores = list_stores(o.stores or 3, o.zones or 3)
   local self = setmetatable({
     seed = o.seed or default_seed(), scripts = folder.of_options(o), deleted = {},
     params = o.params, limits = tables.check_options('limits', o.limits or {}, LIMITS),
-    clock_offset = seconds_of_day(o.time_of_day or '00:00'), separate_namespaces = o.separate_namespaces, lease_reads = o.lease_reads,
+    clock_offset = seconds_of_day(o.time_of_day or '00:00'), lease_reads = o.lease_reads,
+    separate_namespaces = o.separate_namespaces ~= false,
     nodes = {}, count = 0, sync_ms = {}, recorded = {}, by_id = {}, fresh = 0, failures = {}, seen = {},
   }, cluster)
   if o.capture then
@@ -187,9 +188,5 @@ function cluster:close()
   self.core:close()
   if not ok then error(why, 2) end
 end
-
--- Old names, which keep working.
-cluster.on, cluster.is_whole, cluster.tell = cluster.regions_on, cluster.is_healthy, cluster.describe
-cluster.is_heard, cluster.listen = cluster.has_heartbeat, cluster.copy_decisions
 
 return sim

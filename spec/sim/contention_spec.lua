@@ -3,7 +3,7 @@ local sim = require 'flotilla.sim'
 
 for separate_namespaces, count in pairs { [true] = 2, [false] = 1 } do
   it(('with separate_namespaces = %s, small and large writes end in %d regions'):format(separate_namespaces, count), function()
-    local c = sim.cluster { separate_namespaces = separate_namespaces or nil }
+    local c = sim.cluster(separate_namespaces and {} or { separate_namespaces = false })
     c:namespace 'logs'
     c:namespace 'shop'
     c:load { namespace = 'shop', rate = 200, seconds = 30, background = true }

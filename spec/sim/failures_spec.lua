@@ -92,7 +92,7 @@ end)
 
 describe('a mistake in the options', function()
   for _, case in ipairs {
-    { { polices = 'lua' }, "sim.cluster: there is no option 'polices'; use: capture, limits, log, params, policies" },
+    { { polices = 'lua' }, "sim.cluster: there is no option 'polices'; use: capture, distances, lease_reads, limits, log, params" },
     { { stores = '3' }, 'stores must be a number or table, not a string' },
     { { stores = 251 }, 'a cluster must have 1 to 250 stores' },
     { { stores = { { area = 'eu' } } }, "a store: there is no option 'area'; use: capacity, host, labels, machine, zone" },

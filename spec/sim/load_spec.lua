@@ -17,7 +17,7 @@ describe('a prefix', function()
   it('that grows is split by its bytes, and spread over stores', function()
     c = small { stores = 4 }
     local done = c:load { prefix = 'log', keys = 3000, seconds = 60 }
-    assert.same({ done = 3000, failed = 0, doubtful = 0, late = 0, ended = true }, done)
+    assert.same({ done = 3000, failed = 0, doubtful = 0, late = 0, refused = 0, ended = true }, done)
     c:wait(function() return #c:regions 'log' >= 15 and c:is_healthy() end, 300, 'it was split')
     c:run(60)
     for _, region in ipairs(c:regions 'log') do assert.is_true(region.bytes <= 25000, c:describe()) end

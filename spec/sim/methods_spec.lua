@@ -125,7 +125,7 @@ describe('a simulated cluster', function()
     c = sim.cluster()
     local load = c:load { rate = 10, seconds = math.huge, background = true }
     c:run(5)
-    assert.is_false(load().ended)
+    assert.is_false(load:result().ended)
     local result = load:stop()
     assert.near(50, result.done, 1)
     c:run(5)

@@ -99,7 +99,7 @@ end)
 
 describe('distances', function()
   it('are among the options that an error lists', function()
-    assert.error_matches(function() sim.cluster { distance = '' } end, 'zones, distances, lease_reads$')
+    assert.error_matches(function() sim.cluster { distance = '' } end, "no option 'distance'; use: capture, distances,")
   end)
 
   it('name the line that is wrong', function()

@@ -168,7 +168,7 @@ describe('c:load', function()
     c = sim.cluster()
     local app = c:app { ['procedures/bump.lua'] = 'return function(tx, key, n) for _ = 1, 1e4 do end return tx:add(key, n) end' }
     local result = c:load { call = function(key) return 'bump', key, 2 end, keys = 5, rate = 10, zone = 'b' }
-    assert.same({ ended = true, done = 100, failed = 0, doubtful = 0, late = 0 }, result)
+    assert.same({ ended = true, done = 100, failed = 0, doubtful = 0, late = 0, refused = 0 }, result)
     assert.is_true(c:ask('region.show', { id = c:regions('user', 'app')[1].id }).request_zones.b > 0.9)
     local present = shipped('lib.replay').capture(function(...) return c:_request(...) end, function() c:run(1) end, --[[ history_ms ]] 0)
     assert.truthy(present:find '"cpu_ms_per_s"') -- also for a preview without a replay

@@ -77,7 +77,7 @@ describe('a change of a region', function()
 end)
 
 it('a namespace whose large writes delay another one gets its own region, and keeps it', function()
-  local c = small { stores = 3, separate_namespaces = true, params = { split = { max_bytes = 2 ^ 26 }, merge = { cooldown_ms = 0 } } }
+  local c = small { stores = 3, params = { split = { max_bytes = 2 ^ 26 }, merge = { cooldown_ms = 0 } } }
   finally(function() c:close() end)
   c:namespace 'blobs'
   c:settle()

@@ -455,10 +455,10 @@ run 0 "$f" catalog show --version 1 -o json
 says '"version": 1,'
 run 1 "$f" catalog show --version 12345
 
-case_of 'old names of columns and metrics'
+case_of 'names of columns and metrics'
 run 0 "$f" store list
-old='id address state heard_ms regions leaders held starts coming going capacity_bytes available_bytes reads_per_s'
-[ "$(head -n 1 "$tmp/out" | tr -s ' ')" = "$old writes_per_s labels version flags release commit" ] || failed "the columns have changed: $out"
+first='id address state last_heartbeat_ms regions leaders held starts incoming outgoing capacity_bytes available_bytes reads_per_s'
+[ "$(head -n 1 "$tmp/out" | tr -s ' ')" = "$first writes_per_s labels version flags release commit" ] || failed "the columns have changed: $out"
 run 0 "$f" store list -o raw
 [ "$(cut -f 15 "$tmp/out")" = '[]' ] || failed "the labels are not in column 15: $out"
 run 0 "$f" store list -o json
@@ -467,9 +467,7 @@ program=$(jq -r '.[0] | "flotilla \(.release)" + if .commit == "" then "" else "
 http=$(sed -n 's/.*http on //p' "$node_dir/ready")
 [ -n "$http" ] || die 'the node does not say where it serves HTTP'
 until_says 'flotilla_pd_is_leader 1' curl --noproxy '*' -s "http://$http/metrics"
-says 'flotilla_pd_drives 1'
 says 'flotilla_pd_directives 0'
-says 'flotilla_pd_moves 0'
 
 case_of 'keys that look like numbers'
 for key in 5 007 1e3 5.0 12345678901234567890; do

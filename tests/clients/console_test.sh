@@ -56,7 +56,7 @@ run 0 "$f" console --eval help
 says 'stores()'
 until_does "$f" console --eval 'admin.store.set(1, { tier = "ssd" })'
 run 0 "$f" console --eval 'stores' -o json
-says heard_ms
+says last_heartbeat_ms
 says ssd
 run 0 "$f" console --eval 'region(1).leader == 1'
 is false

@@ -64,7 +64,7 @@ UNPROTECTED = 'pd_repository_unprotected{repository="s3"}'
 
 HEALTHY: Series = {
     **dict.fromkeys("""
-        pd_is_leader pd_drives pd_regions_without_leader pd_regions_degraded
+        pd_is_leader pd_regions_without_leader pd_regions_degraded
         disk_unreadable
         pd_regions_in_maintenance disk_full disk_recent_damages replicas_damaged engine_stalled
         clock_suspect clock_jumps_total replicas_differing_total policy_plans_failed_total
@@ -86,14 +86,14 @@ HEALTHY: Series = {
     'redis_connections_accepted_total': rising(100), errors('ERR'): 0, timers('pay'): 0,
 }
 PD_LEADER: Series = {
-    'pd_is_leader': 1, 'pd_drives': 1, GAP: 0, UNPROTECTED: 0,
+    'pd_is_leader': 1, GAP: 0, UNPROTECTED: 0,
     quota('full'): 0, quota('throttled'): 0,
     **{quota('used_' + unit): 1 for unit in ('bytes', 'ops_per_second', 'cores')},
     **{quota('limit_' + unit): 10 for unit in ('bytes', 'ops_per_second', 'cores')},
 }
 IDLE: Series = {requests('OK'): 0, calls('OK'): 0, 'redis_commands_total': 0,
                 'redis_connections_accepted_total': 0}
-NO_PD_LEADER: Series = {'pd_is_leader': 0, 'pd_drives': 0}
+NO_PD_LEADER: Series = {'pd_is_leader': 0}
 ERRORS = [requests('UNAVAILABLE'), requests('SERVER_IS_BUSY'), calls('CALL_FAILED'),
           errors('TRYAGAIN'), errors('ERR'), disconnects('undetermined')]
 
@@ -182,7 +182,7 @@ CASES = [
     of_node('MergeFunctionFails', {'eventual_lost_total': jump(1)}),
 
     silent({}),
-    silent({'pd_is_leader': '', LEADER_ID: 0}),  # the first release; a replica that is cut off
+    silent({LEADER_ID: 0}),  # a replica that is cut off
     silent({'pd_regions_degraded': 2, 'pd_regions_in_maintenance': 2, 'pd_pause_seconds': 60}),
     silent({quota('used_cores'): 10, quota('throttled'): 1}),
     silent({'pd_backup_age_seconds': 11, 'pd_changes_delay_seconds': 11}),  # without a limit

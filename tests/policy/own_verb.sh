@@ -109,11 +109,12 @@ for command in 'mine periodic' 'policy backup' 'cluster alerts-send'; do
     is kept
 done
 until_says kept "$f" policy jobs kept
-run 2 "$f" backup list "$tmp" && errs 'needs its key file'
 echo "return { $(for name in init list prune record run status; do mine backup.$name; done) }" >"$own/verbs/old.lua"
 run 0 "$f" policy reload
 run 0 "$f" admin backup.record x=kept && is kept
-for name in init list prune record run status; do until_says kept:// "$f" backup $name kept://; done
+for name in record status; do until_says kept:// "$f" backup $name kept://; done
+run 0 "$f" admin backup.list x=kept && is kept
+run 2 "$f" backup list "$tmp" && errs 'needs its key file'
 run 0 "$f" backup init "$tmp/backups" --keys "$tmp/keys"
 run 0 "$f" backup run "$tmp/backups" --key "$tmp/keys/backup.key" && errs 'is verified'
 rm "$tmp"/backups/00000001-*

@@ -55,8 +55,8 @@ it('dropped namespaces keep their regions', function()
   assert.equal(5, count())
 end)
 
-it('busy namespaces share their region', function()
-  open()
+it('busy namespaces share their region on request', function()
+  open { separate_namespaces = false }
   c:namespace 'logs'
   c:namespace 'shop'
   c:load { namespace = 'shop', rate = 200, seconds = 30, background = true }

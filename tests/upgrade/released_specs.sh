@@ -55,7 +55,8 @@ rewritten() {
 
 if [ "${1:-}" = changed ]; then
     # The first needs a node, and the second the history. The others test parts of the program, and the simulator's model.
-    for spec in $(rewritten 'spec/*_spec.lua' ':!spec/'{client,sim/copies,redis_import,repository,sim/redis_model}_spec.lua); do
+    # The last tests names that are gone.
+    for spec in $(rewritten 'spec/*_spec.lua' ':!spec/'{client,sim/copies,redis_import,repository,sim/redis_model,sim/aliases}_spec.lua); do
         case ${spec%/*} in
         spec) check "$last" today "$spec" ;;
         spec/sim) check "$last" today --run=sim "$spec" ;;
@@ -74,12 +75,12 @@ for release in $(all_releases); do
     check "$release" own --run=sim spec/sim/stores_spec.lua
 done
 if [ "${1:-}" = all ]; then
-    check "$last" own --run=sim
-    check "$last" today --run=sim --exclude-pattern=^redis_model # the simulator's model lacks later commands
-    check "$last" today --exclude-pattern=^client                # that spec needs a node, and runs no policy
+    check "$last" own --run=sim --exclude-pattern=^aliases
+    check "$last" today --run=sim --exclude-pattern={^redis_model,^aliases} # the simulator's model lacks later commands
+    check "$last" today --exclude-pattern=^client # that spec needs a node, and runs no policy
     check_examples "$last" '.*'
 else
-    check "$last" own --run=sim spec/sim/{aliases,decisions,leaders,pause}_spec.lua
+    check "$last" own --run=sim spec/sim/{decisions,leaders,pause}_spec.lua
     check "$last" today --run=sim spec/sim/{leaders,pause}_spec.lua
     check "$last" today spec/{admin,examples,merge,move,placement,repair,split,verbs}_spec.lua
     check_examples "$last" 'apps/.*'

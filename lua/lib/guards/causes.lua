@@ -42,7 +42,6 @@ local SUMS = { 'moves', 'transfers', 'splits', 'merges', 'moved_bytes', 'moved_o
 ---@class kv.GuardTally
 ---@field causes table<string, kv.Cause>
 ---@field trails kv.Trail[]
----@field offered 0  only a PD leader of release 0.6 reads it
 ---@field brought table<string, table<string, { amount: number, cause: string }>>  'leaders' or 'ops_per_s' -> store
 ---@field usable string  the ids of these stores
 ---@field calm_at number  since when they are the same
@@ -61,7 +60,7 @@ end
 ---@param now kv.Facts
 ---@return kv.GuardTally
 function causes.new(now)
-  return { causes = {}, trails = {}, offered = 0, brought = { leaders = {}, ops_per_s = {} },
+  return { causes = {}, trails = {}, brought = { leaders = {}, ops_per_s = {} },
     usable = usable_ids(now), calm_at = now.at_ms, hot = now.hot, regions = now.regions }
 end
 

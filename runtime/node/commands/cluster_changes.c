@@ -104,9 +104,7 @@ static err_t set_desired_state(struct node *n, const struct value *arguments,
     *durable = true;
     value_put_map(ret);
     value_put_u64(value_set(ret, "id"), id);
-    const char *name = pd_desired_state_name(wanted);
-    value_put_text(value_set(ret, "wish"), name); /* the old name of `desired_state` */
-    value_put_text(value_set(ret, "desired_state"), name);
+    value_put_text(value_set(ret, "desired_state"), pd_desired_state_name(wanted));
     return rc;
 }
 

@@ -113,21 +113,20 @@ static uint64_t count_regions(const struct pd_store_view *s)
                                                                       : s->region_count;
 }
 
-/* Scripts read the fields by position, so add new ones at the end. `heard_ms`, `coming` and `going` are the old names
- * of `last_heartbeat_ms`, `incoming` and `outgoing`. */
+/* Scripts read the fields by position, so add new ones at the end. */
 static void put_store(struct value *v, const struct pd_store_view *s)
 {
     value_put_map(v);
     value_set_u64(v, "id", s->id);
     value_set_text(v, "address", s->address);
     value_set_text(v, "state", s->state);
-    value_set_number(v, "heard_ms", (double)s->heartbeat_age_ms);
+    value_set_number(v, "last_heartbeat_ms", (double)s->heartbeat_age_ms);
     value_set_number(v, "regions", (double)count_regions(s));
     value_set_number(v, "leaders", (double)s->leader_count);
     value_set_number(v, "held", (double)s->replica_count);
     value_set_number(v, "starts", (double)s->starts);
-    value_set_number(v, "coming", s->incoming);
-    value_set_number(v, "going", s->outgoing);
+    value_set_number(v, "incoming", s->incoming);
+    value_set_number(v, "outgoing", s->outgoing);
     value_set_number(v, "capacity_bytes", (double)s->capacity_bytes);
     value_set_number(v, "available_bytes", (double)s->available_bytes);
     value_set_number(v, "reads_per_s", s->reads_per_s);
@@ -137,9 +136,6 @@ static void put_store(struct value *v, const struct pd_store_view *s)
         value_set_text(labels, s->labels[i].key, s->labels[i].value);
     if (s->version != 0)
         value_set_number(v, "version", s->version);
-    value_set_number(v, "last_heartbeat_ms", (double)s->heartbeat_age_ms);
-    value_set_number(v, "incoming", s->incoming);
-    value_set_number(v, "outgoing", s->outgoing);
     pd_flags_describe(s, v);
     value_set_number(v, "read_bytes_per_s", s->read_bytes_per_s);
     value_set_number(v, "write_bytes_per_s", s->write_bytes_per_s);
@@ -153,6 +149,9 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     value_set_text(v, "commit", program.commit);
     value_set_number(v, "memory_bytes", (double)s->usage.memory_bytes);
     value_set_number(v, "p99_ms", s->usage.p99_ms);
+    /* `store drain --wait` of release 0.7 reads this name, of stores in any other state than these. */
+    if (strcmp(s->state, "up") != 0 && strcmp(s->state, "down") != 0)
+        value_set_number(v, "going", s->outgoing);
 }
 
 NODE_CLUSTER_COMMAND(stores)

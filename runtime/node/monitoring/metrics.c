@@ -383,7 +383,6 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_policy_proposals_refused_total", "proposals that failed the checks",
             p.refused);
     gauge(s, "flotilla_pd_is_leader", "1 on the PD leader", pd_is_leader(n->pd));
-    gauge(s, "flotilla_pd_drives", "old name of flotilla_pd_is_leader", pd_is_leader(n->pd));
     counter(s, "flotilla_pd_heartbeats_total", "heartbeats of stores", p.heartbeats);
     counter(s, "flotilla_pd_steps_total", "steps that were sent to leaders of regions",
             p.operators);
@@ -442,7 +441,6 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_policy_harms", "guards that find that the policy does harm",
           p.policy_harms);
     gauge(s, "flotilla_pd_directives", "replicas that are being moved", (double)p.directives);
-    gauge(s, "flotilla_pd_moves", "old name of flotilla_pd_directives", (double)p.directives);
 }
 
 static void add_script_problems(const struct node *n, const struct metrics_sink *s)

@@ -2,7 +2,6 @@
 
 local count_below = require 'flotilla.sim.shipped'('lib.replay.curve').count_below
 local msgpack = require 'flotilla.sim_msgpack'
-local tables = require 'flotilla.sim.tables'
 
 local CALLS_MAX, TIMEOUT_SECONDS = 64, 30
 local LIMITS = { { 'first', 0, 1e9 }, { 'keys', 1, 1e6 }, { 'zipf', 0, 10 }, { 'rate', 1e-3, 1e5 }, { 'seconds', 0, 1e6 } }
@@ -94,11 +93,10 @@ end
 ---@return Sim.LoadResult  so far
 function load:result()
   self:_count_ended()
-  local result = { ended = self.cluster:now() >= self.ends and not self.running[1] }
+  local result = { ended = self.cluster:now() >= self.ends and not self.running[1], refused = self.refused }
   for name, count in pairs(self.counts) do result[name] = count end
-  return tables.with_added(result, { refused = self.refused })
+  return result
 end
-load.__call = load.result
 
 ---@return Sim.LoadResult
 function load:stop()

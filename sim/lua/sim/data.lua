@@ -41,8 +41,8 @@ function cluster:get(key, namespace) return run_operation(self, 'get', key, nil,
 ---@field background? boolean  c:load() returns at once, and the load runs while time advances
 
 local OPTIONS = { prefix = 'string', namespace = 'string', first = 'number', keys = 'number', zipf = 'number',
-  seconds = 'number', rate = 'number', bytes = 'number', reads = 'number', zone = 'string', background = 'boolean' }
-local ADDED_OPTIONS = { call = 'function', redis = 'function' }
+  seconds = 'number', rate = 'number', bytes = 'number', reads = 'number', zone = 'string', background = 'boolean',
+  call = 'function', redis = 'function' }
 local SECONDS_MAX = 1e6
 
 ---@class Sim.LoadResult
@@ -54,7 +54,7 @@ local SECONDS_MAX = 1e6
 ---@field refused integer   answers for overload or a quota. A client retries SERVER_IS_BUSY, so an operation may get several
 ---@field error? string     of the first call or Redis command that has failed
 
---- A load that runs in the background. Calling it is the same as load:result().
+--- A load that runs in the background.
 ---@class Sim.Load
 ---@field cluster Sim.Cluster
 ---@field number integer
@@ -64,9 +64,8 @@ load.__index = load
 ---@return Sim.LoadResult  so far
 function load:result()
   local ended, done, failed, doubtful, late, refused = self.cluster.core:load_result(self.number)
-  return tables.with_added({ ended = ended, done = done, failed = failed, doubtful = doubtful, late = late }, { refused = refused })
+  return { ended = ended, done = done, failed = failed, doubtful = doubtful, late = late, refused = refused }
 end
-load.__call = load.result
 
 --- Starts no more operations, and waits for those in progress.
 ---@return Sim.LoadResult
@@ -80,7 +79,7 @@ end
 ---@param options? Sim.LoadOptions
 ---@return Sim.LoadResult|Sim.Load  the result; with `background`, the running load
 function cluster:load(options)
-  local o = tables.check_options('load', options or {}, OPTIONS, ADDED_OPTIONS)
+  local o = tables.check_options('load', options or {}, OPTIONS)
   local seconds, keys = o.seconds or 10, o.keys or 1000
   if seconds == math.huge and not (o.rate and o.background) then error('load: an endless load needs `rate` and `background`', 2) end
   if o.zone and o.zone ~= '' then self:_client_in(o.zone) end

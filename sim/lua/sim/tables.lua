@@ -17,29 +17,18 @@ end
 ---@param what string                  who takes these options, for the error
 ---@param given T
 ---@param types table<string, string>  field -> its types, such as 'number or table'
----@param added? table<string, string> further ones. The error lists them last, because specs match its beginning
 ---@return T
-function tables.check_options(what, given, types, added)
+function tables.check_options(what, given, types)
   if type(given) ~= 'table' then error(('%s: expected a table, not a %s'):format(what, type(given)), 0) end
   for name, value in pairs(given) do
-    local wanted = types[name] or added and added[name]
+    local wanted = types[name]
     if not wanted then
-      local names = tables.sorted_keys(types)
-      for _, known in ipairs(tables.sorted_keys(added or {})) do names[#names + 1] = known end
-      error(("%s: there is no option '%s'; use: %s"):format(what, tostring(name), table.concat(names, ', ')), 0)
+      error(("%s: there is no option '%s'; use: %s"):format(what, tostring(name), table.concat(tables.sorted_keys(types), ', ')), 0)
     elseif not wanted:find(type(value), 1, true) then
       error(('%s: %s must be a %s, not a %s'):format(what, name, wanted, type(value)), 0)
     end
   end
   return given
 end
-
---- Returns `result`, from which the `added` fields can be read too. assert.same() does not see them, because specs of
---- earlier releases compare whole results.
----@generic T
----@param result T
----@param added table
----@return T
-function tables.with_added(result, added) return setmetatable(result, { __index = added }) end
 
 return tables
