@@ -17,6 +17,7 @@
 #include "flotilla/procedure.h"
 #include "new_file.h"
 #include "primitives_int.h"
+#include "script/render.h"
 
 /* Returns the address of the handle, and the id of the namespace `name`. */
 PRIMITIVE(open_namespace)
@@ -99,7 +100,7 @@ PRIMITIVE(encode)
     else if (r->cli->format == CLI_JSON)
         must(value_to_json(v, /* pretty */ false, &ret->bytes));
     else
-        show_lua(v, &ret->bytes);
+        must(script_render_literal(v, &ret->bytes));
     return CLI_OK;
 }
 

@@ -2,14 +2,11 @@
 #include "show.h"
 
 #include <assert.h>
-#include <ctype.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdlib.h>
 
-#include "base/utf8.h"
 #include "script/render.h"
-#include "script/script.h"
 
 enum {
     PAGE_ROWS = 1000, /* rows of a table that are aligned and printed together */
@@ -30,84 +27,6 @@ static void print_buf(struct cli *cli, const struct buf *b)
 {
     if (b->len > 0)
         fwrite(b->data, 1, b->len, cli->out);
-}
-
-/* ---- Lua ---- */
-
-/* Appends text as a Lua string. Bytes that are not printable become decimal escapes such as \7, or \007 if a digit
- * follows. */
-static void append_lua_string(struct bytes text, struct buf *out)
-{
-    exit_unless_ok(buf_append(out, BYTES("\"")));
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i];
-        size_t visible = utf8_next_visible(bytes_from(text.data + i, text.len - i));
-        bool digit_follows = i + 1 < text.len && isdigit(text.data[i + 1]);
-        if (c == '"' || c == '\\')
-            exit_unless_ok(buf_printf(out, "\\%c", c));
-        else if (c == '\n')
-            exit_unless_ok(buf_append(out, BYTES("\\n")));
-        else if (visible == 0)
-            exit_unless_ok(buf_printf(out, digit_follows ? "\\%03u" : "\\%u", c));
-        else
-            exit_unless_ok(buf_append(out, bytes_from(text.data + i, visible)));
-        i += visible > 0 ? visible - 1 : 0;
-    }
-    exit_unless_ok(buf_append(out, BYTES("\"")));
-}
-
-/* Appends a number. One that is not finite becomes a Lua expression with that value, such as 1/0. */
-static void append_number(double x, struct buf *out)
-{
-    if (isnan(x))
-        exit_unless_ok(buf_append(out, BYTES("0/0")));
-    else if (isinf(x))
-        exit_unless_ok(buf_append(out, BYTES(x > 0 ? "1/0" : "-1/0")));
-    else if (x == floor(x) && fabs(x) < 1e15)
-        exit_unless_ok(buf_printf(out, "%.0f", x));
-    else
-        exit_unless_ok(buf_printf(out, "%.17g", x));
-}
-
-void show_lua(const struct value *v, struct buf *out)
-{
-    switch (v->kind) {
-    case VALUE_NIL:
-        exit_unless_ok(buf_append(out, BYTES("nil")));
-        return;
-    case VALUE_BOOL:
-        exit_unless_ok(buf_append(out, BYTES(v->boolean ? "true" : "false")));
-        return;
-    case VALUE_NUMBER:
-        append_number(v->number, out);
-        return;
-    case VALUE_U64: /* above 2^53 a LuaJIT literal, because a double would lose digits */
-        exit_unless_ok(
-            buf_printf(out, v->u64 > (1ull << 53) ? "%" PRIu64 "ULL" : "%" PRIu64, v->u64));
-        return;
-    case VALUE_BYTES:
-        append_lua_string(buf_bytes(&v->bytes), out);
-        return;
-    case VALUE_LIST:
-    case VALUE_MAP:
-        break;
-    }
-    exit_unless_ok(buf_append(out, BYTES(v->count > 0 ? "{ " : "{")));
-    for (size_t i = 0; i < v->count; i++) {
-        if (i > 0)
-            exit_unless_ok(buf_append(out, BYTES(", ")));
-        if (v->kind == VALUE_MAP) {
-            bool is_name = script_is_name(buf_bytes(&v->keys[i]));
-            exit_unless_ok(buf_append(out, BYTES(is_name ? "" : "[")));
-            if (is_name)
-                exit_unless_ok(buf_append(out, buf_bytes(&v->keys[i])));
-            else
-                append_lua_string(buf_bytes(&v->keys[i]), out);
-            exit_unless_ok(buf_append(out, BYTES(is_name ? " = " : "] = ")));
-        }
-        show_lua(&v->items[i], out);
-    }
-    exit_unless_ok(buf_append(out, BYTES(v->count > 0 ? " }" : "}")));
 }
 
 /* ---- Columns ---- */
@@ -182,7 +101,7 @@ static void append_cell(const struct value *v, enum cli_coding coding, size_t cu
         return;
     case VALUE_NUMBER:
         if (v->number == floor(v->number))
-            append_number(v->number, out);
+            exit_unless_ok(script_render_literal(v, out));
         else
             exit_unless_ok(buf_printf(out, raw ? "%.17g" : "%.6g", v->number));
         return;
@@ -202,7 +121,7 @@ static void append_cell(const struct value *v, enum cli_coding coding, size_t cu
         exit_unless_ok(buf_printf(out, "%" PRIu64, v->u64));
         return;
     case VALUE_BOOL:
-        show_lua(v, out);
+        exit_unless_ok(script_render_literal(v, out));
         return;
     }
 }
@@ -412,7 +331,7 @@ void show(struct cli *cli, const struct value *v)
         exit_unless_ok(buf_append(&b, BYTES("\n")));
         break;
     case CLI_LUA:
-        show_lua(v, &b);
+        exit_unless_ok(script_render_literal(v, &b));
         exit_unless_ok(buf_append(&b, BYTES("\n")));
         break;
     case CLI_RAW:
@@ -495,7 +414,7 @@ static void flush_page(struct show_rows *rows)
                                             : cli->format == CLI_LUA ? " "
                                                                      : "")));
         if (cli->format == CLI_LUA)
-            show_lua(&rows->page.items[0], &b);
+            exit_unless_ok(script_render_literal(&rows->page.items[0], &b));
         else
             exit_unless_ok(value_to_json(&rows->page.items[0], /* pretty */ false, &b));
         print_buf(cli, &b);

@@ -35,6 +35,3 @@ void show_rows_begin(struct show_rows *rows, struct cli *cli, enum cli_coding co
 /* Adds an empty map as the next row. The caller sets its fields before the next call, which may print it. */
 struct value *show_rows_add(struct show_rows *rows);
 void show_rows_end(struct show_rows *rows);
-
-/* Appends a value as a Lua literal. */
-void show_lua(const struct value *v, struct buf *out);

@@ -111,6 +111,8 @@ TEST(show_prints_valid_lua)
     CHECK_STR(show_as(CLI_LUA, "{\"a\":[1,2.5,true,null],\"b c\":\"x\\\"\\n\\u00011\",\"end\":{}}"),
               "{ a = { 1, 2.5, true, nil }, [\"b c\"] = \"x\\\"\\n\\0011\", [\"end\"] = {} }\n");
     CHECK_STR(show_as(CLI_LUA, "18446744073709551615"), "18446744073709551615ULL\n");
+    CHECK_STR(show_as(CLI_LUA, "[0.1,\"\\u00fc'\\u0007\"]"), "{ 0.1, \"\xc3\xbc'\\007\" }\n");
+    CHECK_STR(show_as(CLI_LUA, "1.5e15"), "1500000000000000\n");
     CHECK_STR(show_as(CLI_LUA, "[]"), "{}\n");
 }
 

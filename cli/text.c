@@ -13,6 +13,7 @@
 #include "base/utf8.h"
 #include "base/value_msgpack.h"
 #include "date.h"
+#include "script/render.h"
 
 /* ORACLE_BITS: bits of the counter in a timestamp of the timestamp oracle (`flotilla tso`) */
 enum { ORACLE_BITS = 18, DAY_MS = 86400000 };
@@ -183,21 +184,11 @@ void text_escape_key(struct bytes key, size_t max, struct buf *out)
 
 void text_print(FILE *out, struct bytes in)
 {
-    for (size_t i = 0, n; i < in.len; i += n) {
-        struct bytes rest = bytes_from(in.data + i, in.len - i);
-        n = in.data[i] == '\n' || in.data[i] == '\t' ? 1 : utf8_next_visible(rest);
-        if (n > 0) {
-            fwrite(rest.data, 1, n, out);
-            continue;
-        }
-        struct buf parts = { 0 };
-        if ((n = key_parts_show(in, i, &parts)) > 0)
-            fwrite(parts.data, 1, parts.len, out);
-        else
-            fprintf(out, "\\x%02x", in.data[i]);
-        buf_free(&parts);
-        n += n == 0;
-    }
+    struct buf text = { 0 };
+    exit_unless_ok(script_render_text(in, &text));
+    if (text.len > 0)
+        fwrite(text.data, 1, text.len, out);
+    buf_free(&text);
 }
 
 void text_encode(struct bytes in, enum cli_coding coding, struct buf *out)

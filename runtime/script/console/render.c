@@ -24,6 +24,7 @@ struct out {
     err_t rc;                               /* the first error; nothing is appended after it */
     const struct script_terminal *terminal; /* NULL: the text is not for a terminal */
     bool is_key;                            /* the text is a key, which must look like no other */
+    bool is_for_program;                    /* literals are those of script_render_literal() */
 };
 
 static void put(struct out *o, struct bytes b)
@@ -51,21 +52,21 @@ static void put_spaces(struct out *o, size_t n)
 
 static void put_quoted(struct out *o, struct bytes s)
 {
-    char text[8];
-    put_text(o, "'");
-    for (size_t i = 0; i < s.len; i++) {
+    const char *quote = o->is_for_program ? "\"" : "'";
+    put_text(o, quote);
+    for (size_t i = 0, n; i<s.len; i += n> 0 ? n : 1) {
         uint8_t c = s.data[i];
-        if (c == '\'' || c == '\\')
-            snprintf(text, sizeof text, "\\%c", c);
-        else if (c == '\n')
-            snprintf(text, sizeof text, "\\n");
-        else if (c < 0x20 || c >= 0x7F)
-            snprintf(text, sizeof text, "\\%03u", c);
-        else
-            snprintf(text, sizeof text, "%c", c);
-        put_text(o, text);
+        char escape[8];
+        n = utf8_next_visible(bytes_from(s.data + i, s.len - i));
+        if (n > 0) {
+            put_text(o, c == quote[0] || c == '\\' ? "\\" : "");
+            put(o, bytes_from(s.data + i, n));
+        } else {
+            snprintf(escape, sizeof escape, "\\%03u", c);
+            put_text(o, c == '\n' ? "\\n" : escape);
+        }
     }
-    put_text(o, "'");
+    put_text(o, quote);
 }
 
 /* Appends a literal that Lua reads as the same number, with no more digits than needed. */
@@ -75,8 +76,9 @@ static void put_number(struct out *o, double x)
     if (isnan(x))
         snprintf(text, sizeof text, "0/0");
     else if (isinf(x))
-        snprintf(text, sizeof text, "%smath.huge", x < 0 ? "-" : "");
-    else if (x == floor(x) && fabs(x) < 1e15)
+        snprintf(text, sizeof text, "%s%s", x < 0 ? "-" : "",
+                 o->is_for_program ? "1/0" : "math.huge");
+    else if (x == floor(x) && fabs(x) < 1e17)
         snprintf(text, sizeof text, "%.0f", x == 0 ? 0.0 : x); /* -0 becomes 0 */
     else
         for (int digits = 14; digits <= 17; digits++) {
@@ -105,6 +107,14 @@ bool script_is_name(struct bytes text)
     return true;
 }
 
+/* Separates the items of a list or map from each other, and from its braces. */
+static void put_break(struct out *o, size_t depth)
+{
+    put_text(o, o->is_for_program ? " " : "\n");
+    if (!o->is_for_program)
+        put_spaces(o, 2 * depth);
+}
+
 /* Appends a literal that Lua reads as the same value. `depth`: how many lists and maps it is in. */
 static void put_lua(struct out *o, const struct value *v, size_t depth)
 {
@@ -120,7 +130,11 @@ static void put_lua(struct out *o, const struct value *v, size_t depth)
         put_number(o, v->number);
         return;
     case VALUE_U64:
-        snprintf(text, sizeof text, "u64('%llu')", (unsigned long long)v->u64);
+        if (o->is_for_program) /* above 2^53 a double would lose digits */
+            snprintf(text, sizeof text, "%llu%s", (unsigned long long)v->u64,
+                     v->u64 > 1ull << 53 ? "ULL" : "");
+        else
+            snprintf(text, sizeof text, "u64('%llu')", (unsigned long long)v->u64);
         put_text(o, text);
         return;
     case VALUE_BYTES:
@@ -134,9 +148,9 @@ static void put_lua(struct out *o, const struct value *v, size_t depth)
         put_text(o, "{}");
         return;
     }
-    put_text(o, "{\n");
+    put_text(o, "{");
     for (size_t i = 0; i < v->count; i++) {
-        put_spaces(o, 2 * depth + 2);
+        put_break(o, depth + 1);
         if (v->keys != NULL && script_is_name(buf_bytes(&v->keys[i]))) {
             put(o, buf_bytes(&v->keys[i]));
             put_text(o, " = ");
@@ -146,9 +160,9 @@ static void put_lua(struct out *o, const struct value *v, size_t depth)
             put_text(o, "] = ");
         }
         put_lua(o, &v->items[i], depth + 1);
-        put_text(o, ",\n");
+        put_text(o, o->is_for_program && i + 1 == v->count ? "" : ",");
     }
-    put_spaces(o, 2 * depth);
+    put_break(o, depth);
     put_text(o, "}");
 }
 
@@ -166,14 +180,11 @@ static bool looks_like_escape(struct bytes s, size_t at)
     return at + 3 < s.len && p[0] == '\\' && p[1] == 'x' && isxdigit(p[2]) && isxdigit(p[3]);
 }
 
-/* Appends text for a terminal: keys of several parts become ('users', 42), the row of a table JSON, and other invisible
- * characters \xNN. `keep_line_ends`: newlines and tabs are kept. */
-static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
+/* Appends text for a terminal: keys of several parts become ('users', 42), and other invisible characters \xNN.
+ * `keep_line_ends`: newlines and tabs are kept. */
+static void put_visible(struct out *o, struct bytes s, bool keep_line_ends)
 {
     char text[8];
-    struct buf json = { 0 };
-    if (is_row(o, s) && value_msgpack_map_to_json(s, &json))
-        s = buf_bytes(&json);
     for (size_t i = 0, n; i < s.len; i += n) {
         uint8_t c = s.data[i];
         if (o->is_key && (n = key_parts_show_distinct(s, i, o->to)) > 0)
@@ -191,6 +202,15 @@ static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
         put_text(o, text);
         n = 1;
     }
+}
+
+/* Like put_visible(), but the row of a table becomes JSON. */
+static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
+{
+    struct buf json = { 0 };
+    if (is_row(o, s) && value_msgpack_map_to_json(s, &json))
+        s = buf_bytes(&json);
+    put_visible(o, s, keep_line_ends);
     buf_free(&json);
 }
 
@@ -563,5 +583,19 @@ err_t script_render(const struct value *v, const char *format, struct buf *ret)
         put_lua(&o, v, 0);
     else
         put_in_table_format(&o, v, 0);
+    return o.rc;
+}
+
+err_t script_render_literal(const struct value *v, struct buf *ret)
+{
+    struct out o = { .to = ret, .is_for_program = true };
+    put_lua(&o, v, 0);
+    return o.rc;
+}
+
+err_t script_render_text(struct bytes text, struct buf *ret)
+{
+    struct out o = { .to = ret };
+    put_visible(&o, text, /* keep_line_ends */ true);
     return o.rc;
 }

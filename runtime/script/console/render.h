@@ -10,6 +10,10 @@
  * An unknown format counts as "table". ERR_TOO_LARGE: with padding and indentation the text would exceed 16 MiB; `ret`
  * then has a part of it. */
 MUST_USE err_t script_render(const struct value *v, const char *format, struct buf *ret);
+/* Like the format "lua", but for a LuaJIT program: on one line, with double quotes, and without names such as u64(). */
+MUST_USE err_t script_render_literal(const struct value *v, struct buf *ret);
+/* Appends a text in which nothing controls a terminal, except for line ends and tabs. */
+MUST_USE err_t script_render_text(struct bytes text, struct buf *ret);
 
 struct script_terminal {
     size_t width;         /* characters in a line */

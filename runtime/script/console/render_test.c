@@ -32,6 +32,7 @@ TEST(render_scalars)
     check("18446744073709551615", "lua", "u64('18446744073709551615')");
     check("null", "table", "nil");
     check("[]", "table", "(none)");
+    check("\"\\u00fc\\\"\\u202e\"", "lua", "'\xc3\xbc\"\\226\\128\\174'");
     check("{}", "lua", "{}");
     check("{\"end\":1,\"a\":2}", "lua", "{\n  ['end'] = 1,\n  a = 2,\n}");
     check("true", "no such format", "true");
