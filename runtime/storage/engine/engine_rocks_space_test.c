@@ -772,7 +772,7 @@ TEST(restart_forgets_no_tombstones_in_files_without_statistics)
         write_keys(&db, 1000 + i, 1001 + i, 1, 10);
     }
     reopen_with(&db, (struct engine_config){ .open_files_max = 100, .holds_compactions = true });
-    set_option(&db, "level0_file_num_compaction_trigger", "1000");
+    set_option(&db, "level0_file_num_compaction_trigger", "40");
     CHECK(files_up_to(&db, 0) > 8);
     run_seconds(&db, 10);
     CHECK(file_bytes(&db) < MIB);
