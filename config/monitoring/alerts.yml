@@ -218,6 +218,13 @@ groups:
         annotations:
           summary: "Namespace {{ $labels.namespace }} has {{ $value | humanizePercentage }} of the bytes that its quota allows."
           help: "At the limit it refuses writes. Delete keys, or raise the limit in the file that `flotilla quota list` names."
+      - alert: FlotillaNamespaceTombstones
+        expr: flotilla_quota_tombstone_bytes / flotilla_quota_limit_bytes >= 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The tombstones of namespace {{ $labels.namespace }} take {{ $value | humanizePercentage }} of the bytes that its quota allows, and do not count."
+          help: "`flotilla cluster alerts` says how to get rid of them in its mode. See docs/reference/quotas.md#tombstones."
       - alert: FlotillaNamespaceNearRate
         expr: (flotilla_quota_used_ops_per_second / flotilla_quota_limit_ops_per_second > 0.8 or flotilla_quota_used_cores / flotilla_quota_limit_cores > 0.8) unless flotilla_quota_throttled > 0
         for: 10m

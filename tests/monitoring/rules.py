@@ -155,6 +155,7 @@ CASES = [
     of_cluster('PolicyFlawed', {'pd_policy_flawed': 1}),
     of_cluster('NamespaceFull', {quota('full'): 1, quota('used_bytes'): 10}),
     of_node('NamespaceFills', {quota('used_bytes'): 9}),
+    of_node('NamespaceTombstones', {quota('tombstone_bytes'): 10}),
     of_node('NamespaceNearRate', {quota('used_ops_per_second'): 9}),
     of_node('NamespaceNearRate', {quota('used_cores'): 9}),
     of_node('UserNearConnections', {CONNECTIONS: 9}),
