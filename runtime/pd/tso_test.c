@@ -22,17 +22,23 @@ struct machine {
     uint64_t seed;
 };
 
+/* Returns the encoded metadata of region 1, whose only replica is on store 1. */
+static struct buf first_meta(void)
+{
+    struct region_meta meta;
+    struct buf bytes = { 0 };
+    region_meta_first(&meta, &(uint64_t){ 1 }, 1);
+    CHECK_EQ(region_meta_encode(&meta, &bytes), ERR_OK);
+    return bytes;
+}
+
 /* Creates the data directory of store 1. `with_region` false: it has neither region 1 nor the first window of the
  * oracle. */
 static void create_directory(struct machine *m, const struct storage_config *c, bool with_region,
                              struct err *e)
 {
-    static const uint64_t store_id = 1;
-    struct storage_ident ident = { .store_id = store_id, .incarnation = 1 };
-    struct region_meta meta;
-    struct buf bytes = { 0 };
-    region_meta_first(&meta, &store_id, 1);
-    CHECK_EQ(region_meta_encode(&meta, &bytes), ERR_OK);
+    struct storage_ident ident = { .store_id = 1, .incarnation = 1 };
+    struct buf bytes = first_meta();
     struct storage_first first = { .region = REGION_SYSTEM, .meta = buf_bytes(&bytes) };
     CHECK_OK(storage_init(m->env, c, &ident, with_region ? &first : NULL, e), *e);
     buf_free(&bytes);
@@ -217,6 +223,12 @@ TEST(d46_pd_tso_missing_window_is_data_loss)
     create_directory(m, &c, /* with_region */ false, &e);
     CHECK_OK(storage_open(m->env, &c, &m->store, &e), e);
     CHECK_OK(storage_put_raw(m->store, 1, BYTES("k"), BYTES("v"), &e), e);
+    struct storage_apply *apply = storage_apply_new(m->store);
+    struct buf meta = first_meta();
+    CHECK_EQ(storage_apply_meta(apply, REGION_SYSTEM, buf_bytes(&meta)), ERR_OK);
+    CHECK_OK(storage_apply_run(m->store, apply, &e), e);
+    storage_apply_free(apply);
+    buf_free(&meta);
     storage_close(m->store);
     sim_world_close(m->world);
     machine_start(m);

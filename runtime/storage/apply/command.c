@@ -486,29 +486,18 @@ void command_put_header(uint8_t *out, enum command_kind kind, uint32_t len)
     put_u32(&out, len);
 }
 
-/* Reads the rest of an entry's header: its stamp and epoch version. Format 1 has no epoch version, so `*version` is set
- * to 1. */
-static bool take_hlc_and_version(struct bytes *in, uint8_t format, uint64_t *hlc, uint64_t *version)
-{
-    uint32_t leap;
-    if (format == 1) {
-        *version = 1;
-        return take_u64(in, hlc);
-    }
-    return take_u32(in, &leap) && take_u64(in, hlc) && take_u64(in, version);
-}
-
 err_t command_take_entry(struct bytes *in, uint16_t *count, uint64_t *hlc, uint64_t *version,
                          struct err *e)
 {
     struct bytes rest = *in;
     uint8_t format, zero;
+    uint32_t leap;
     if (!take_u8(&rest, &format) || !take_u8(&rest, &zero) || !take_u16(&rest, count))
         return err_set(e, ERR_CORRUPTION, "a log entry is shorter than its header");
-    if (format == 0 || format > COMMAND_ENTRY_FORMAT || zero != 0)
+    if (format != COMMAND_ENTRY_FORMAT || zero != 0)
         return err_set(e, ERR_UPGRADE_REQUIRED, "a log entry has version %u, this program knows %u",
                        format, (unsigned)COMMAND_ENTRY_FORMAT);
-    if (!take_hlc_and_version(&rest, format, hlc, version))
+    if (!take_u32(&rest, &leap) || !take_u64(&rest, hlc) || !take_u64(&rest, version))
         return err_set(e, ERR_CORRUPTION, "the header of a log entry is damaged");
     *in = rest;
     return ERR_OK;
@@ -516,7 +505,7 @@ err_t command_take_entry(struct bytes *in, uint16_t *count, uint64_t *hlc, uint6
 
 uint32_t command_entry_leap(struct bytes entry)
 {
-    return entry.data[0] == 1 ? 0 : load_u32(entry.data + 4);
+    return load_u32(entry.data + 4);
 }
 
 err_t command_take(struct bytes *in, struct command *ret, struct err *e)

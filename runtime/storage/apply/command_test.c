@@ -500,30 +500,6 @@ TEST(entry_golden_bytes_and_every_truncation)
     buf_free(&want);
 }
 
-/* An entry of format 1 has no epoch version, and must be read as if it had version 1. Every truncation is refused. */
-TEST(entries_of_the_first_format_are_read)
-{
-    /* line by line: format and count; hlc; the command's kind and length; its body */
-    struct buf old = test_hex("01000100"
-                              "0807060504030201"
-                              "0100000008000000"
-                              "10011a016b220176");
-    for (size_t n = 0; n <= old.len; n++) {
-        struct bytes in = bytes_from(old.data, n);
-        struct command c;
-        uint16_t count;
-        uint64_t hlc, version;
-        err_t rc = command_take_entry(&in, &count, &hlc, &version, NULL);
-        CHECK_EQ(rc, n < 12 ? ERR_CORRUPTION : ERR_OK); /* the header has 12 bytes */
-        if (rc != ERR_OK)
-            continue;
-        CHECK_EQ(hlc, 0x0102030405060708);
-        CHECK_EQ(version, 1);
-        CHECK_EQ(command_take(&in, &c, NULL), n < old.len ? ERR_CORRUPTION : ERR_OK);
-    }
-    buf_free(&old);
-}
-
 TEST(a_tso_window_must_be_above_zero)
 {
     struct command c = { .kind = COMMAND_TSO, .window_end_ms = 0x0102030405060708 }, back;

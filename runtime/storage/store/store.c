@@ -242,7 +242,7 @@ static err_t open_parts(struct storage *store, const struct err *damage, struct 
     bool has_panic_mark = false;
     char *ident_path = store_path_join(store->path, "IDENT");
     bool is_dir;
-    uint64_t size, seed, last_batch = 0;
+    uint64_t size, seed;
     /* checked first, because store_lock_directory() would create the file LOCK in any directory */
     err_t rc = env_stat(store->env, ident_path, &is_dir, &size, e);
     if (rc == ERR_NOT_FOUND)
@@ -267,9 +267,6 @@ static err_t open_parts(struct storage *store, const struct err *damage, struct 
         rc = store_salvage_if_damaged(store, damage, e);
     if (rc == ERR_OK)
         rc = open_engine(store, e);
-    if (rc == ERR_OK)
-        rc = store->ops->last(store->engine, &last_batch, e);
-    store->has_first_batch = last_batch > 0;
     if (rc == ERR_OK)
         rc = namespaces_open(store->ops, store->engine, &store->namespaces, e);
     if (rc == ERR_OK)

@@ -626,8 +626,7 @@ err_t storage_durable_batch(struct storage *store, uint64_t *ret, struct err *e)
 
 uint64_t storage_tso_window(const struct storage *store)
 {
-    uint64_t applied = apply_tso_window_end(store->apply);
-    return applied > store->local_tso_ms ? applied : store->local_tso_ms;
+    return apply_tso_window_end(store->apply);
 }
 
 const struct mvcc *storage_system(struct storage *store)

@@ -315,11 +315,6 @@ err_t storage_each_region(struct storage *store,
     return rc;
 }
 
-bool storage_has_first_batch(const struct storage *store)
-{
-    return store->has_first_batch;
-}
-
 uint64_t storage_log_hlc(const struct storage *store)
 {
     return store->log_hlc;

@@ -129,8 +129,7 @@ static void put_first_region(const struct engine_ops *ops, struct engine_batch *
 }
 
 /* Writes the engine's first batch. In the first store of a cluster it has the first region's metadata and TSO window;
- * in other stores it is empty. It is written even then, because storage_has_first_batch() treats a store without this
- * batch as one of the first on-disk format. */
+ * in other stores it is empty. */
 static err_t write_first_batch(const struct engine_ops *ops, struct engine *engine,
                                const struct storage_first *first, struct err *e)
 {

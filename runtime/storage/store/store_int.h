@@ -124,11 +124,8 @@ struct storage {
     struct env_lock *saving_lock; /* saved_metas.c */
     bool has_saved_metas;         /* the file REGIONS is there */
 
-    bool has_first_batch;               /* the result of storage_has_first_batch() */
     struct buf locals[WAL_LOCAL_KINDS]; /* the newest local record of each kind at the open */
-    /* the TSO window in `locals`: only stores of the first on-disk format, which had no regions, have it */
-    uint64_t local_tso_ms;
-    uint64_t log_hlc; /* the newest stamp that the open has found in the log */
+    uint64_t log_hlc;                   /* the newest stamp that the open has found in the log */
     _Atomic uint64_t batches, syncs, commands, wal_bytes, user_bytes, segments;
     uint64_t flush_at_wal_bytes; /* of storage_preallocate(): a long log is then flushed again */
     _Atomic uint64_t synced;     /* the last synced batch */

@@ -298,12 +298,7 @@ static err_t load_locals(struct storage *store, const struct recovery *recovery,
     for (unsigned kind = 0; kind < WAL_LOCAL_KINDS && rc == ERR_OK; kind++)
         if (kind != STORAGE_LOCAL_CLEAN || recovery->clean_stop_batch == wal_last_batch(store->wal))
             rc = buf_append(&store->locals[kind], buf_bytes(&store->wal_index.locals[kind].value));
-    if (rc != ERR_OK)
-        return err_set(e, rc, "no memory for local records");
-    struct bytes window = buf_bytes(&store->locals[STORAGE_LOCAL_TSO]);
-    if (window.len == sizeof store->local_tso_ms) /* a record of another length is ignored */
-        store->local_tso_ms = load_u64(window.data);
-    return ERR_OK;
+    return rc == ERR_OK ? ERR_OK : err_set(e, rc, "no memory for local records");
 }
 
 /* Opens the log, which passes all its records to replay_record(), and checks that it fits the watermark and the

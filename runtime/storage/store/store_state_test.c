@@ -262,24 +262,6 @@ TEST(a_tso_window_grows_and_is_granted_once)
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
     CHECK_EQ(storage_tso_window(fixture.store), 3001);
-
-    uint8_t local[8];
-    /* A LOCAL record of kind TSO, as only stores of the first format have it, raises the window without a command. */
-    store_u64(local, 5000);
-    fixture_local(&fixture, STORAGE_LOCAL_TSO, bytes_from(local, 8));
-    fixture_crash(&fixture, SIM_CRASH_LOSE);
-    fixture_reopen(&fixture);
-    CHECK_EQ(storage_tso_window(fixture.store), 5000);
-    apply = storage_apply_new(fixture.store);
-    struct command tso = { .kind = COMMAND_TSO, .window_end_ms = 4000 };
-    proposal_build(&proposals[0], 6, 1, &tso);
-    CHECK_EQ(storage_apply_entry(apply, 1, &proposals[0].ent, 1, &slot), ERR_OK);
-    CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
-    /* No conflict, although the TSO window is 5000 here: only this store has the record that raised it, and all
-     * replicas must get the same result. */
-    CHECK_EQ(storage_apply_result(apply, 0, 0, NULL)->rc, ERR_OK);
-    CHECK_EQ(storage_tso_window(fixture.store), 5000);
-    storage_apply_free(apply);
     for (unsigned i = 0; i < 5; i++)
         buf_free(&proposals[i].data);
     fixture_free(&fixture);
