@@ -578,7 +578,7 @@ static int run(struct process *p, FILE *ready)
     /* A first start gives up after a few attempts, because somebody waits for it. */
     for (unsigned attempt = 1;; attempt++) {
         rc = node_open(&o, &p->node, &code, &e);
-        if (p->is_restart ? rc != ERR_UNAVAILABLE && rc != ERR_IO
+        if (p->is_restart ? rc != ERR_UNAVAILABLE && rc != ERR_IO && !err_is_shortage(rc)
                           : rc != ERR_UNAVAILABLE || attempt == 4)
             break;
         logger_error(p->log, "the store does not open: retrying", logger_err(&e));
@@ -604,7 +604,8 @@ static int run(struct process *p, FILE *ready)
     set_watchdog(p, /* runs */ false);
     env_timer_stop(p->env, &p->second_timer);
     env_timer_stop(p->env, &p->idle_timer);
-    bool starts_again = node_starts_again(p->node),
+    bool starts_again = node_starts_again(p->node) ||
+                        region_stats(p->node->regions)->storage.engine.may_reopen,
          is_in_doubt = storage_is_in_doubt(node_storage(p->node), NULL),
          is_damaged = storage_has_met_damage(node_storage(p->node));
     keep_port(p->again->address, sizeof p->again->address, node_address(p->node));

@@ -60,7 +60,7 @@ struct node_parts {
     uint64_t problems_counted;                   /* env_now() when they were counted */
     uint64_t not_leading_at; /* env_now() when this node was last seen not to be the PD leader */
     uint64_t loop_delay_due; /* env_now() when loop_delay_timer should fire */
-    void (*stop_for_damage)(struct node *n);
+    void (*stop_to_reopen)(struct node *n);
     struct histogram loop_delay_us;
     struct node_latency latency;
     struct node_local_readiness local_readiness;
@@ -78,4 +78,4 @@ struct node_parts {
 };
 
 /* periodic.c. Starts `publish_timer` and `loop_delay_timer`. */
-void node_periodic_start(struct node *n, void (*stop_for_damage)(struct node *n));
+void node_periodic_start(struct node *n, void (*stop_to_reopen)(struct node *n));

@@ -98,14 +98,17 @@ static void loop_delay_fired(struct env_timer *timer)
     n->parts->loop_delay_due = now + LOOP_DELAY_NS;
     env_timer_start(n->env, &n->parts->loop_delay_timer, LOOP_DELAY_NS);
     node_notice_hung_disk(n);
-    if (storage_has_met_damage(n->store))
-        n->parts->stop_for_damage(n);
+    bool resumes = region_stats(n->regions)->storage.engine.may_reopen;
+    if (resumes && n->state == NODE_SERVING)
+        logger_info(n->log, "there is room to flush again: the store is reopened");
+    if (resumes || storage_has_met_damage(n->store))
+        n->parts->stop_to_reopen(n);
 }
 
-void node_periodic_start(struct node *n, void (*stop_for_damage)(struct node *n))
+void node_periodic_start(struct node *n, void (*stop_to_reopen)(struct node *n))
 {
     struct node_parts *p = n->parts;
-    p->stop_for_damage = stop_for_damage;
+    p->stop_to_reopen = stop_to_reopen;
     p->publish_timer.fire = publish_fired;
     p->loop_delay_timer.fire = loop_delay_fired;
     p->loop_delay_due = env_now(n->env) + LOOP_DELAY_NS;

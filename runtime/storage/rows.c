@@ -192,6 +192,13 @@ static bool row_writer_added(struct row_writer *writer, size_t bytes)
            writer->store->ops->batch_bytes(writer->batch) >= BATCH_BYTES;
 }
 
+err_t storage_check_pause(struct storage *store, struct err *e)
+{
+    return storage_backlog(store) != ENGINE_BACKLOG_PAUSED
+               ? ERR_OK
+               : err_set(e, ERR_DISK_FULL, "the store could not flush, and waits for room");
+}
+
 /* Writes the collected rows as the store's next engine batch. Other threads may apply entries
  * before and after it. */
 static err_t row_writer_flush(struct row_writer *writer, struct err *e)
@@ -201,6 +208,8 @@ static err_t row_writer_flush(struct row_writer *writer, struct err *e)
         return ERR_OK;
     store_begin_bulk_write(store);
     err_t rc = storage_health(store, e);
+    if (rc == ERR_OK)
+        rc = storage_check_pause(store, e);
     if (rc == ERR_OK) {
         for (unsigned f = 0; f < STRETCHES_FAMILIES; f++)
             stretches_begin_write(store->stretches[f], buf_bytes(&writer->keys[f]));

@@ -119,3 +119,6 @@ MUST_USE err_t storage_digest_range(struct storage *store, const struct storage_
  * there is none. Any thread may call it. It reads the disk. */
 MUST_USE err_t storage_find_results(struct storage *store, uint64_t region, uint32_t first,
                                     uint32_t last, uint32_t *ret, struct err *e);
+
+/* ERR_DISK_FULL: the engine is paused (engine.h), so work that can wait must write no rows. */
+MUST_USE err_t storage_check_pause(struct storage *store, struct err *e);

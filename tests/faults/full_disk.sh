@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests a completely full disk and the procedure of docs/reference/troubleshooting.md: the node does not start; after its ballast
-# file is removed it starts, serves reads and deletes, and refuses writes until there is space. Exits with 77 where
+# Tests a completely full disk and the procedure of docs/reference/troubleshooting.md: without its spare space the node does not
+# start; after its ballast file is removed it starts, serves reads and deletes, and refuses writes until there is space. Exits with 77 where
 # the test cannot mount a file system.
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
@@ -109,6 +109,13 @@ is this
 run 0 node_stop # the final flush finds no space, which is not a failure
 [ ! -e "$mount/data/PANIC" ] || failed "PANIC: $(cat "$mount/data/PANIC")"
 fill "$mount/others-too"
+node_start || die 'the start on a full disk has failed'
+run 0 "$f" kv get keep
+is this
+run 0 node_stop
+truncate -s +0 "$mount"/data/db/MANIFEST-* # frees what the node keeps for a start
+sync -f "$mount"
+fill "$mount/others-again"
 [ "$(free)" -lt 8192 ] || die "void: $(free) bytes are still free"
 run 1 timeout 60 "$f" start --config "$tmp/node/node.lua"
 errs 'No space left on device'
@@ -176,6 +183,38 @@ for i in {31..36}; do "$f" kv put "large/$i" - <"$tmp/value" 2>/dev/null; done
 run 0 "$f" kv delete --prefix large/
 eventually 0 has_50_mb_free
 eventually 0 "$f" kv put more of-it
+run 0 node_stop
+
+# Without inodes a flush fails although the disk reports free space.
+case_of 'a flush that fails'
+{ rm -r "$mount"/data/* "$mount/others" && mount -o remount,nr_inodes=300 "$mount"; } || die 'could not limit the inodes'
+node_new "$tmp/node" "storage = { segment_bytes = '4MiB' }," || die 'init failed'
+node_start || die 'start failed'
+fail_a_flush() {
+    run 0 "$f" kv put keep "$1"
+    run 0 "$f" kv put drop that
+    for ((i = 0; i < 300; i++)); do touch "$mount/others$i" 2>/dev/null || break; done
+    timeout 5 "$f" store compact &>/dev/null
+    until_does says_paused
+    run 0 "$f" kv delete drop
+    run 0 "$f" kv get keep
+    is "$1"
+}
+says_paused() { "$f" kv put more of-it 2>&1 | grep -q 'could not flush'; }
+fail_a_flush this
+rm "$mount"/others*
+eventually 0 "$f" kv put more of-it
+run 0 grep -q 'the store is reopened' "$tmp/node/log"
+run 1 "$f" kv get drop
+
+case_of 'a stop after a flush has failed'
+fail_a_flush again
+run 0 node_stop
+rm "$mount"/others*
+node_start || die 'start failed'
+run 0 "$f" kv get keep
+is again
+run 1 "$f" kv get drop
 run 0 node_stop
 
 echo "full_disk.sh: $checks checks, $failures failed"

@@ -293,8 +293,7 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_engine_compactions", "running compactions",
           (double)v->engine.running_compactions);
     gauge(s, "flotilla_engine_flushes", "running flushes", (double)v->engine.running_flushes);
-    gauge(s, "flotilla_engine_background_errors",
-          "failed flushes and compactions: above 0 the node exits",
+    gauge(s, "flotilla_engine_background_errors", "failed flushes and compactions",
           (double)v->engine.background_errors);
     counter(s, "flotilla_engine_flushes_total", "flushes of the memtables", v->engine.flushes);
     gauge(s, "flotilla_engine_levels", "levels of the LSM tree that are in use", v->engine.levels);

@@ -34,6 +34,8 @@ static void describe_fault(const struct node *n, char *out, size_t len)
         snprintf(out, len, "stopping");
     else if (region_stats(n->regions)->clock_suspect)
         snprintf(out, len, "the wall clock is wrong: nothing is served until it is right");
+    else if (region_stats(n->regions)->storage.engine.paused_by != NULL)
+        snprintf(out, len, "a flush has found no room: writes are refused");
     else if (region_stats(n->regions)->disk_full)
         snprintf(out, len, "the disk is nearly full: writes are refused");
     else if (n->disk_hangs)

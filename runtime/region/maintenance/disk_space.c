@@ -5,11 +5,13 @@
 #include "storage/disk_account.h"
 
 #define UNUSABLE_NS (600 * SECOND)
+#define BATCH_NS    (10 * SECOND) /* for which the rests of batches may follow when the disk is full */
 enum {
     CHANGES_FILE_BYTES = 64 << 20, /* dropping so many changes deletes a file */
     SMALL_BYTES = 16 << 10,        /* a second */
     COPIES = 3,                    /* of a write: in the log, flushed, and compacted */
     BACKOFF_MS = 100,
+    PAUSED_BYTES = 8 << 20,
 };
 
 /* ---- A full disk ---- */
@@ -25,6 +27,8 @@ static void set_disk_full(struct region_store *rs, bool full)
     if (!full && rs->stats.disk_full)
         logger_info(rs->log, "the disk has room again: writes are served",
                     logger_u64("available_bytes", rs->stats.disk_available));
+    if (!rs->stats.disk_full)
+        rs->maintenance.disk.had_room_at = env_now(rs->env);
     rs->stats.disk_full = full;
 }
 
@@ -57,7 +61,13 @@ void region_disk_space_update(struct region_store *rs)
     uint64_t spare =
         m->disk.changes_bytes +
         (m->storage.engine.running_compactions > 0 && !rs->stats.disk_full ? a->compactions : 0);
-    set_disk_full(rs, (a->total != 0 && a->available + spare < disk_account_full_below(a)) ||
+    const struct err *paused_by = m->storage.engine.paused_by;
+    if (paused_by != NULL && rs->stats.storage.engine.paused_by == NULL)
+        logger_error(rs->log,
+                     "a flush has failed: the store serves reads, and resumes when there is room",
+                     logger_err(paused_by));
+    set_disk_full(rs, paused_by != NULL ||
+                          (a->total != 0 && a->available + spare < disk_account_full_below(a)) ||
                           (rs->preallocation.no_room && !had_changes));
 }
 
@@ -111,9 +121,31 @@ static bool may_use_reserve(const struct region_store *rs)
                disk_account_floor(a, DISK_FOR_WRITE);
 }
 
+static bool passes_pause(struct region_store *rs, bool grows, uint64_t bytes)
+{
+    uint64_t *taken = &rs->maintenance.disk.paused_bytes;
+    if (storage_backlog(rs->store) != ENGINE_BACKLOG_PAUSED)
+        return true;
+    *taken += grows ? 0 : bytes;
+    return !grows && *taken <= PAUSED_BYTES;
+}
+
+/* A batch whose rest has waited for room would otherwise end as partly done. */
+static bool finishes_batch(const struct region_store *rs, const struct region_write *w)
+{
+    return w->continues_batch && w->began - rs->maintenance.disk.had_room_at < BATCH_NS;
+}
+
 err_t region_disk_space_admit(struct region_store *rs, struct region_write *w, bool grows)
 {
-    if (grows && rs->stats.disk_full && !may_use_reserve(rs)) {
+    if ((grows || !w->is_urgent) && !passes_pause(rs, grows, w->cost)) {
+        rs->stats.refused_disk++;
+        return err_set(
+            &w->error, ERR_DISK_FULL,
+            "the store could not flush, and takes writes again when it has room: free space, "
+            "for example by removing the file BALLAST (reads are served)");
+    }
+    if (grows && rs->stats.disk_full && !may_use_reserve(rs) && !finishes_batch(rs, w)) {
         uint64_t hundredth = u64_max(rs->stats.disk_total / 100, 1),
                  needed = disk_account_full_below(storage_account(rs->store));
         rs->stats.refused_disk++;
@@ -133,6 +165,7 @@ err_t region_disk_space_admit(struct region_store *rs, struct region_write *w, b
 
 bool region_disk_space_may_append(struct region_store *rs, uint64_t bytes)
 {
-    return bytes == 0 ||
-           passes(rs, DISK_FOR_APPEND, rs->log_writer.unwritten + rs->log_writer.received, bytes);
+    return bytes == 0 || (passes(rs, DISK_FOR_APPEND,
+                                 rs->log_writer.unwritten + rs->log_writer.received, bytes) &&
+                          passes_pause(rs, /* grows */ false, bytes));
 }

@@ -3,6 +3,8 @@
  *   the disk is full     writes that let the data grow get DISK_FULL
  *   the room is taken    for now, by flushes and compactions: a leader answers SERVER_IS_BUSY, and a follower ignores
  *                        the entries. Meanwhile the store's maintenance hurries
+ *   the engine is paused its rows stay in memory. So the disk counts as full, and only a few MiB of deletes and of
+ *                        a follower's entries are still taken
  *
  * A few small writes pass each second even without room, and so do all that the cluster itself needs. */
 #pragma once
@@ -11,7 +13,9 @@
 
 struct region_disk_space {
     uint64_t changes_bytes; /* of the files of the change log */
+    uint64_t had_room_at;   /* env_now() when the disk was last not full */
     uint64_t small_bytes;   /* of the writes that have passed without room in this second */
+    uint64_t paused_bytes;  /* of the writes since the engine has paused */
     /* Free space that the disk reported when the log last found no room, as under a quota; env_now() of that. */
     uint64_t unusable_bytes, failed_at;
 };

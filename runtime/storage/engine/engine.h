@@ -15,6 +15,9 @@
  * A data file that is damaged, cut off, missing or unreadable gives ERR_CORRUPTION, and never a wrong or short
  * result. If a compaction meets it, `durable`, `flush` and `drain` return that error.
  *
+ * If a flush runs out of disk space or another resource, RocksDB's engine pauses until it is opened again. Reads and
+ * writes go on, but the rows stay in memory, so the writer must limit them. `flush` and `ingest` give ERR_DISK_FULL.
+ *
  * There are two engines: engine_rocks.c (RocksDB without its own log), and engine_mem.c for tests and the simulator.
  * They pass the same tests (engine_contract.c).
  *
@@ -101,10 +104,12 @@ struct engine_stats {
     uint64_t approximate_bytes; /* size of data files and memtables */
     uint64_t history_bytes;     /* the part of it in family `history`; only with RocksDB */
     uint64_t memtable_bytes, block_cache_bytes, sst_files, running_compactions, running_flushes;
-    uint64_t unflushed_bytes;   /* of the rows that a flush would write */
-    uint64_t background_errors; /* failed flushes and compactions; above 0: the node must exit */
-    bool stalled;               /* writes are delayed or stopped */
-    uint64_t flushes;           /* since the open */
+    uint64_t unflushed_bytes;    /* of the rows that a flush would write */
+    uint64_t background_errors;  /* failed flushes and compactions */
+    const struct err *paused_by; /* NULL: the engine is not paused. Valid until it is closed */
+    bool may_reopen;             /* it is paused, and `reclaim` has found room */
+    bool stalled;                /* writes are delayed or stopped */
+    uint64_t flushes;            /* since the open */
     unsigned levels; /* level 0 and the others that have files, in the family with the most */
     /* How far compactions are behind. Above 0 writers should slow down, and at ENGINE_DEBT_MAX they should stop. */
     unsigned debt;
@@ -130,6 +135,7 @@ enum { ENGINE_LENDS = 3 }; /* the cache shrinks by at most its size divided by t
 
 /* The rows that wait for `drain`. */
 enum engine_backlog {
+    ENGINE_BACKLOG_PAUSED = -1, /* a drain would do nothing */
     ENGINE_BACKLOG_NONE,
     ENGINE_BACKLOG_SOME, /* a drain in about a second is soon enough */
     ENGINE_BACKLOG_DUE,  /* a second table has begun, or is about to */
@@ -146,8 +152,8 @@ struct engine_ops {
     err_t (*open)(struct env *env, const struct engine_config *config, struct engine **ret,
                   struct err *e);
     /* Closes the database without a flush: batches that are not durable may be lost, and the next start applies their
-     * entries again. If a flush or compaction has failed, and not for damage, close leaves the database open, and the
-     * process must exit. */
+     * entries again. If a flush or compaction has failed, and not for damage or a shortage, close leaves the database
+     * open, and the process must exit. */
     void (*close)(struct engine *engine);
 
     /* For an engine that `salvages`. Fills the empty directory `path` with a database that lacks the data files which
@@ -180,7 +186,7 @@ struct engine_ops {
     /* Gets the number of the last batch, durable or not. 0: none. */
     err_t (*last)(struct engine *engine, uint64_t *n, struct err *e);
     /* Gets the number of the last durable batch. 0: none. While disk space, file descriptors or memory are short, the
-     * number may lag behind. An error means that a flush or compaction has failed, and the process must exit. */
+     * number may lag behind. An error means that a flush or compaction has failed otherwise: the process must exit. */
     err_t (*durable)(struct engine *engine, uint64_t *n, struct err *e);
     /* Requests a flush, and waits until everything written so far is durable. For shutdown, for tests, and when the log
      * is too long. ERR_DEADLINE_EXCEEDED: there was no progress for a minute; ERR_DISK_FULL, ERR_NOMEM: there is no

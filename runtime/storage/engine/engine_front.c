@@ -278,7 +278,8 @@ err_t engine_front_write(struct engine *engine, struct engine_batch *batch, uint
 
 enum engine_backlog engine_front_backlog(struct engine *engine)
 {
-    return front_of(engine)->tables.backlog;
+    const struct write_back *tables = &front_of(engine)->tables;
+    return tables->is_paused ? ENGINE_BACKLOG_PAUSED : tables->backlog;
 }
 
 err_t engine_front_drain(struct engine *engine, struct err *e)
@@ -298,7 +299,9 @@ err_t engine_front_drain_all(struct engine *engine, struct err *e)
 {
     struct write_back *tables = &front_of(engine)->tables;
     err_t rc = write_back_drain(tables, tables->last, e);
-    return err_is_shortage(rc) ? err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not drain") : rc;
+    return err_is_shortage(rc) && !tables->is_paused
+               ? err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not drain")
+               : rc;
 }
 
 /* ---- Files ---- */
@@ -315,7 +318,8 @@ err_t engine_front_drop_files(struct engine *engine, enum engine_family family, 
                               struct bytes end, struct err *e)
 {
     struct engine_front *front = front_of(engine);
-    err_t rc = front->back->drop_files(engine, family, start, end, e);
+    err_t rc = front->tables.is_paused ? ERR_UNAVAILABLE
+                                       : front->back->drop_files(engine, family, start, end, e);
     if (rc != ERR_UNAVAILABLE) {
         front->changes++;
         row_cache_forget(front->rows);

@@ -12,9 +12,8 @@
  * 3. The C API does not tell when a flush has ended. Instead each batch writes its number to the column family `tick`,
  *    and durable() reads which number is on disk. To request a flush, the write buffer of `tick` is filled: then
  *    RocksDB flushes all families.
- * 4. RocksDB must not retry a failed flush or compaction (max_bgerror_resume_count=0): durable() reports the error,
- *    and the process must exit. If the disk was full, RocksDB retries in spite of this option. With atomic flushes
- *    version 7.8 may then wait forever for a flush, also in close and at exit: see rocks_close().
+ * 4. RocksDB must not retry a failed flush. After a shortage the engine pauses (engine_rocks_pause.c). After any other
+ *    error durable() reports it, and the process must exit.
  * 5. RocksDB writes nothing but a heading to its text log: see engine_rocks_options.c.
  * 6. Handles of families are destroyed before close, because Debian's build has RocksDB's assertions on.
  * 7. No range tombstone is written: see engine_rocks_scan.c.
@@ -131,8 +130,6 @@ static void exit_without_closing(int status, void *unused)
     _exit(status);
 }
 
-static err_t check_background(struct engine *engine, struct err *e);
-
 static err_t refuse_directory(void *user, const char *name, bool is_dir)
 {
     (void)user, (void)name;
@@ -140,24 +137,50 @@ static err_t refuse_directory(void *user, const char *name, bool is_dir)
 }
 
 /* A close deletes the files that RocksDB does not know. After a salvage, which leaves a subdirectory, somebody may have
- * put one back. So they stay for the next open, which can keep them (engine_config.keeps_files). */
+ * put one back. So they stay for the next open, which can keep them (engine_config.keeps_files). After a shortage
+ * RocksDB may take a new manifest for the valid one, although it could not write CURRENT. */
 static void close_db(struct engine *engine)
 {
     char *text = NULL;
-    if (env_dir_list(engine->env, engine->path, refuse_directory, NULL, NULL) != ERR_OK)
+    if (engine->front.tables.is_paused ||
+        env_dir_list(engine->env, engine->path, refuse_directory, NULL, NULL) != ERR_OK)
         rocksdb_disable_file_deletions(engine->db, &text);
     rocksdb_free(text); /* only a read-only database refuses */
     rocksdb_close(engine->db);
+    if (engine->pause.keeps_spare) /* RocksDB has just freed it */
+        engine_rocks_keep_spare(engine, /* least_free */ 0);
+}
+
+/* Sleeps: nobody signals the lock, so the wait ends by its timeout. */
+static void pause_for(struct engine *engine, uint64_t ns)
+{
+    env_lock_enter(engine->lock);
+    (void)env_lock_wait(engine->lock, ns);
+    env_lock_leave(engine->lock);
+}
+
+/* Returns false if a thread of RocksDB may hang. The flush of a paused engine was cancelled, and so ends soon. */
+static bool may_close(struct engine *engine)
+{
+    enum { POLLS = 10000 };
+    err_t failure = engine_rocks_check_background(engine, NULL);
+    if (failure != ERR_DISK_FULL)
+        return failure == ERR_OK || failure == ERR_CORRUPTION;
+    for (unsigned i = 0; i < POLLS; i++) {
+        if (engine_rocks_property(engine, "rocksdb.num-running-flushes") == 0)
+            return true;
+        pause_for(engine, flush_poll_ns);
+    }
+    return false;
 }
 
 static void rocks_close(struct engine *engine)
 {
     if (engine == NULL)
         return;
-    err_t failure = engine->db != NULL ? check_background(engine, NULL) : ERR_OK;
-    if (failure != ERR_OK && failure != ERR_CORRUPTION) {
-        /* A thread of RocksDB may hang. Closing the database and a normal exit would both wait for
-         * it. So the database stays open, and the process will exit without waiting. */
+    if (engine->db != NULL && !may_close(engine)) {
+        /* Closing the database and a normal exit would both wait for that thread. So the database
+         * stays open, and the process will exit without waiting. */
         on_exit(exit_without_closing, NULL);
         return;
     }
@@ -214,11 +237,13 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
     engine->file_options = must_have(rocksdb_options_create_copy(all.plain));
     engine_rocks_space_open(engine, &all, config->holds_compactions);
     engine_rocks_pace_open(engine, &all);
+    rocksdb_options_t *unused = engine_rocks_pause_options(&all, engine_rocks_jobs(config));
     struct families families;
     rc = families_init(&families, config->path, found, &all, test_options, e);
     if (rc == ERR_OK) {
         char *text = NULL;
         int count = (int)families.count;
+        families.options[ENGINE_RAFT_LOG] = unused;
         /* any other open deletes the files that a damaged manifest does not name */
         engine->db =
             config->salvages
@@ -237,6 +262,7 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
         }
     }
     families_free(&families);
+    rocksdb_options_destroy(unused);
     engine_rocks_options_free(&all);
     return rc;
 }
@@ -320,6 +346,8 @@ err_t engine_rocks_open_with(struct env *env, const struct engine_config *config
     engine->front = (struct engine_front){ &back, engine->caches.rows, .lock = engine->lock };
     if (rc == ERR_OK)
         rc = engine_rocks_start_compaction_threads(env, config, e);
+    if (rc == ERR_OK && found && !config->salvages)
+        engine_rocks_release_spare(engine);
     if (rc == ERR_OK && found && config->keeps_files)
         engine_rocks_keep_files(engine);
     if (rc == ERR_OK)
@@ -342,6 +370,12 @@ static err_t rocks_open(struct env *env, const struct engine_config *config, str
 
 /* ---- Writing ---- */
 
+static err_t write_error(struct engine *engine, char *text, const char *what, struct err *e)
+{
+    struct err cause;
+    return engine_rocks_pause_if_short(engine, engine_rocks_error(&cause, text, what), &cause, e);
+}
+
 /* Writes a single row to the family `tick`, either to fill its write buffer or to test whether RocksDB accepts writes.
  * The row belongs to no numbered batch. If writes are stalled, the function writes nothing, but returns ERR_OK. */
 static err_t write_unnumbered_row(struct engine *engine, struct bytes key, struct bytes value,
@@ -352,23 +386,24 @@ static err_t write_unnumbered_row(struct engine *engine, struct bytes key, struc
                    (const char *)key.data, key.len, (const char *)value.data, value.len, &text);
     if (text == NULL)
         return ERR_OK;
-    err_t rc = engine_rocks_error(e, text, "the database takes no writes");
+    err_t rc = write_error(engine, text, "the database takes no writes", e);
     return rc == ERR_UNAVAILABLE ? ERR_OK : rc;
 }
 
-/* Returns an error if a flush or compaction has failed. RocksDB's property gives only the number of such failures. To
- * get the error itself, this function writes a row: RocksDB refuses the write with that error. There is one exception:
- * RocksDB accepts writes after a compaction has run out of disk space. So a successful write means a full disk. */
-static err_t check_background(struct engine *engine, struct err *e)
+/* RocksDB's property gives only the number of failures. To get the error itself, this function writes a row: RocksDB
+ * refuses the write with that error. It accepts it if only a compaction has run out of disk space. */
+err_t engine_rocks_check_background(struct engine *engine, struct err *e)
 {
+    if (engine->front.tables.is_paused)
+        return err_set(e, ERR_DISK_FULL, "%s", engine->pause.cause.msg);
     uint64_t errors = engine_rocks_property(engine, ROCKS_BACKGROUND_ERRORS);
-    if (errors == 0)
+    if (errors == engine->harmless_errors)
         return ERR_OK;
     err_t rc = write_unnumbered_row(engine, bytes_from("fill", 4), (struct bytes){ 0 }, e);
-    if (rc == ERR_OK)
-        rc = err_set(e, ERR_RESOURCE_EXHAUSTED, "a compaction: No space left on device");
-    return err_wrap(e, rc, "RocksDB could not flush or compact (%llu times)",
-                    (unsigned long long)errors);
+    if (rc != ERR_OK)
+        return err_wrap(e, rc, "RocksDB could not flush or compact (%ju times)", (uintmax_t)errors);
+    engine->harmless_errors = errors;
+    return ERR_OK;
 }
 
 /* Reads the number of the last durable batch. With `open_files_max`, the read may have to open a file. If it fails for
@@ -376,8 +411,8 @@ static err_t check_background(struct engine *engine, struct err *e)
  * batch is still durable. */
 static err_t rocks_durable(struct engine *engine, uint64_t *n, struct err *e)
 {
-    err_t rc = check_background(engine, e);
-    if (rc != ERR_OK)
+    err_t rc = engine_rocks_check_background(engine, e);
+    if (rc != ERR_OK && rc != ERR_DISK_FULL)
         return rc;
     uint64_t found = 0;
     rc = tick_get(engine, engine->persisted, &found, e);
@@ -392,20 +427,12 @@ static err_t rocks_durable(struct engine *engine, uint64_t *n, struct err *e)
     return ERR_OK;
 }
 
-/* Sleeps: nobody signals the lock, so the wait ends by its timeout. */
-static void pause_for(struct engine *engine, uint64_t ns)
-{
-    env_lock_enter(engine->lock);
-    (void)env_lock_wait(engine->lock, ns);
-    env_lock_leave(engine->lock);
-}
-
 /* ERR_DEADLINE_EXCEEDED: RocksDB has kept writes stopped for `limit_ns`. */
 static err_t await_writes(struct engine *engine, uint64_t limit_ns, struct err *e)
 {
     uint64_t began = env_now(engine->env);
     while (engine_rocks_property(engine, "rocksdb.is-write-stopped") != 0) {
-        err_t rc = check_background(engine, e);
+        err_t rc = engine_rocks_check_background(engine, e);
         if (rc != ERR_OK)
             return rc;
         if (env_now(engine->env) - began > limit_ns)
@@ -433,7 +460,7 @@ static err_t write_through_stall(struct engine *engine, rocksdb_writebatch_t *ro
             return rc;
         rocksdb_write(engine->db, engine->writing, rows, &text);
     }
-    return text == NULL ? ERR_OK : engine_rocks_error(e, text, "could not apply a batch");
+    return text == NULL ? ERR_OK : write_error(engine, text, "could not apply a batch", e);
 }
 
 /* Checks before a flush whether the disk has room for it, because a flush that runs out of space stops
@@ -502,7 +529,10 @@ static err_t rocks_write(struct engine *engine, const struct row_tree *rows, uin
     else
         rocksdb_writebatch_destroy(batch.rows);
     engine_rocks_caches_balance(&engine->caches);
-    return rc == ERR_OK ? limit_memtables(engine, bytes, e) : rc;
+    if (rc != ERR_OK)
+        return rc;
+    rc = limit_memtables(engine, bytes, e);
+    return rc == ERR_DISK_FULL ? ERR_OK : rc; /* a pause: RocksDB has the rows all the same */
 }
 
 /* Causes a flush, and waits until batch `want` is durable. `fill` is a value that fills the write buffer of the family
@@ -566,7 +596,9 @@ static err_t rocks_flush(struct engine *engine, struct err *e)
         return rc;
     if (durable >= want) /* the table may still be there, and would hide ingested rows */
         return write_back_drain(&engine->front.tables, want, e);
-    rc = check_room(engine, e);
+    rc = engine_rocks_check_background(engine, e);
+    if (rc == ERR_OK)
+        rc = check_room(engine, e);
     if (rc == ERR_OK)
         rc = await_writes(engine, flush_limit_ns, e);
     if (rc == ERR_OK)
@@ -654,7 +686,7 @@ const struct engine_ops engine_rocks = {
     .bytes_within = engine_rocks_bytes_within,
     .files_within = engine_rocks_files_within,
     .get_durable = rocks_get_durable,
-    .stats = engine_rocks_stats,
-    .reclaim = engine_rocks_reclaim,
+    .stats = engine_rocks_stats_with_pause,
+    .reclaim = engine_rocks_reclaim_or_wait,
     .release_history = engine_rocks_release_history,
 };

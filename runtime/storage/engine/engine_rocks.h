@@ -126,6 +126,13 @@ struct engine {
     char *path;
     struct rocks_caches caches;
     struct rocks_space space;
+    _Atomic uint64_t
+        harmless_errors; /* of ROCKS_BACKGROUND_ERRORS: RocksDB took writes after them */
+    struct {
+        struct err cause; /* set once, before front.tables.is_paused */
+        _Atomic unsigned calm_calls;
+        bool keeps_spare; /* `reclaim` was called */
+    } pause;
     /* a bit for each level that may have range tombstones: engine_rocks_scan.c */
     _Atomic unsigned tombstone_levels[ENGINE_FAMILIES];
     struct rocks_released released[ROCKS_RELEASED_MAX];
@@ -136,6 +143,9 @@ struct engine {
 /* Begins a flush of all families, and does not wait for it. Does nothing while writes are stalled. Any thread.
  * ERR_DISK_FULL, ERR_NOMEM: nothing was done. */
 MUST_USE err_t engine_rocks_request_flush(struct engine *engine, struct err *e);
+
+/* Returns the error of a failed flush or compaction that has stopped RocksDB. ERR_DISK_FULL: the engine is paused. */
+MUST_USE err_t engine_rocks_check_background(struct engine *engine, struct err *e);
 
 /* Sets the error to "<what>: RocksDB: <text>", frees `text`, and returns the kind of the error. */
 err_t engine_rocks_error(struct err *e, char *text, const char *what);
@@ -262,6 +272,20 @@ struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family 
                                       const rocksdb_livefiles_t *all);
 /* As in struct engine_ops. */
 void engine_rocks_stats(struct engine *engine, struct engine_stats *ret);
+
+/* ---- engine_rocks_pause.c ---- */
+
+/* Changes the options of the database, and returns those for the unused family `raft_log`. The caller destroys them. */
+rocksdb_options_t *engine_rocks_pause_options(const struct rocks_options *all, int jobs);
+/* Passes on the error with which RocksDB has refused a write. A shortage pauses the engine, and gives ERR_DISK_FULL. */
+err_t engine_rocks_pause_if_short(struct engine *engine, err_t rc, const struct err *cause,
+                                  struct err *e);
+/* Keep space for the next open, if so much is free; and free it before an open on a full disk. */
+void engine_rocks_keep_spare(struct engine *engine, uint64_t least_free);
+void engine_rocks_release_spare(struct engine *engine);
+/* As `reclaim` and `stats` in struct engine_ops. */
+void engine_rocks_reclaim_or_wait(struct engine *engine, struct engine_reclaim *r);
+void engine_rocks_stats_with_pause(struct engine *engine, struct engine_stats *ret);
 
 /* ---- engine_rocks_space.c ---- */
 

@@ -10,20 +10,17 @@
 #include <stdatomic.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/must.h"
 #include "base/prng.h"
 #include "env/env_ops.h"
 #include "uv/world.h"
-#include "testing/self.h"
 
-enum {
-    VALUE_BYTES = 1000,  /* bytes of a value */
-    CHILD_REPORTED = 42, /* exit code of a successful child process */
-};
+enum { VALUE_BYTES = 1000, KEYS = 2000 };
 enum shortage {
     NO_SHORTAGE,
     NO_DESCRIPTORS,
@@ -32,9 +29,11 @@ enum shortage {
     NO_SPACE,
     NO_SPACE_AFTER_A_WAIT, /* meanwhile all memtables fill, and RocksDB stops writes */
     NO_SPACE_TO_COMPACT,
+    NO_SPACE_IN_THE_MANIFEST,
     NO_SPACE_BUT_FOR_MANIFESTS /* a new manifest takes the last blocks, so CURRENT cannot name it */
 };
 static _Atomic int shortage;     /* enum shortage: what has run out now */
+static _Atomic int granted;      /* so many writes still succeed in the shortage */
 static _Atomic unsigned refused; /* how many writes and opens were made to fail */
 
 static bool path_has(int fd, const char *text)
@@ -61,7 +60,10 @@ static bool has_no_room(int fd)
     /* the values of enum shortage below NO_SPACE do not affect writes */
     if (current < NO_SPACE || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
         (current == NO_SPACE_TO_COMPACT && !is_written_by_compaction(fd)) ||
+        (current == NO_SPACE_IN_THE_MANIFEST && !path_has(fd, "MANIFEST")) ||
         (current == NO_SPACE_BUT_FOR_MANIFESTS && path_has(fd, "MANIFEST")))
+        return false;
+    if (granted > 0 && granted-- > 0)
         return false;
     if (atomic_fetch_add(&refused, 1) == 0 && current == NO_SPACE_AFTER_A_WAIT)
         sleep(1);
@@ -79,6 +81,23 @@ ssize_t write(int fd, const void *data, size_t len)
 ssize_t pwrite(int fd, const void *data, size_t len, off_t offset)
 {
     return has_no_room(fd) ? -1 : syscall(SYS_pwrite64, fd, data, len, offset);
+}
+
+/* RocksDB's threads see the disk as full once a write has failed. */
+int statvfs(const char *path, struct statvfs *ret)
+{
+    bool is_full = shortage != NO_SHORTAGE && refused > 0 && syscall(SYS_gettid) != getpid();
+    fsblkcnt_t blocks = (fsblkcnt_t)1 << 28, left = is_full ? 0 : blocks;
+    *ret = (struct statvfs){
+        .f_bsize = 4096, .f_frsize = 4096, .f_blocks = blocks, .f_bfree = left, .f_bavail = left
+    };
+    return (void)path, 0;
+}
+
+/* RocksDB sleeps for a second after each failure. */
+int usleep(useconds_t us)
+{
+    return nanosleep(&(struct timespec){ .tv_nsec = (us < 20000 ? us : 20000) * 1000 }, NULL);
 }
 
 int open(const char *path, int flags, ...)
@@ -106,7 +125,7 @@ static struct engine_subject subject_new(void)
     if (world == NULL)
         CHECK_OK(world_open(&world, &e), e);
     shortage = NO_SHORTAGE;
-    refused = 0;
+    refused = granted = 0;
     return (struct engine_subject){ .ops = &engine_rocks,
                                     .env = world_env(world),
                                     .dir = test_dir(),
@@ -125,7 +144,7 @@ static err_t put(struct engine *engine, uint64_t n, struct err *e)
     uint32_t random = (uint32_t)n;
     for (size_t i = 0; i < sizeof value; i++)
         value[i] = (char)((random = random * 1664525 + 1013904223) >> 24);
-    snprintf(key, sizeof key, "%08llu", (unsigned long long)n % 2000);
+    snprintf(key, sizeof key, "%08llu", (unsigned long long)n % KEYS);
     struct engine_batch *batch = engine_rocks.batch_new(engine);
     engine_rocks.put(batch, ENGINE_DEFAULT, BYTES(key), bytes_from(value, sizeof value));
     engine_rocks.put(batch, ENGINE_META, BYTES("n"), bytes_from(&n, sizeof n));
@@ -196,80 +215,111 @@ static void fill_disk_for_a_while(struct engine *engine, struct env *env, enum s
     engine_rocks.reclaim(engine, &reclaim);
 }
 
-/* Writes until a flush or a compaction fails for lack of space or descriptors. The engine must report that. Runs in a
- * process of its own: after such an error, rocks_close() leaves the database open until the process exits. */
-static int child(int kind, const char *dir)
+static struct engine_stats stats_after_reclaim(struct engine *engine, unsigned calls)
+{
+    struct engine_stats stats;
+    while (calls-- > 0)
+        engine_rocks.reclaim(engine, &(struct engine_reclaim){ 0 });
+    engine_rocks.stats(engine, &stats);
+    return stats;
+}
+
+/* The rows must be those of batch `n`, and of all before it. */
+static void check_rows(struct engine *engine, uint64_t n)
+{
+    struct engine_iter *iter;
+    struct bytes key, value, none = { 0 };
+    uint64_t rows = 0;
+    must(engine_rocks.scan(engine, ENGINE_DEFAULT, none, none, &iter, NULL));
+    for (; engine_rocks.iter_next(iter, &key, &value); rows++) {
+        uint64_t first = n < KEYS ? rows + 1 : rows, newest = n - (n - first) % KEYS;
+        CHECK_EQ(value.data[0], ((uint32_t)newest * 1664525 + 1013904223) >> 24);
+    }
+    must(engine_rocks.iter_error(iter, NULL));
+    engine_rocks.iter_close(iter);
+    CHECK_EQ(rows, n < KEYS ? n : KEYS);
+}
+
+static void check_pause(struct engine *engine, uint64_t *n, enum shortage kind)
+{
+    struct err e = { 0 };
+    struct engine_stats stats = stats_after_reclaim(engine, 3);
+    CHECK_CONTAINS(stats.paused_by->msg,
+                   kind == NO_DESCRIPTORS ? "Too many open" : "No space left");
+    CHECK(!stats.may_reopen || kind == NO_SPACE_TO_COMPACT || kind == NO_SPACE_IN_THE_MANIFEST);
+    CHECK_OK(put_many(engine, n, 500, &e), e); /* more than both tables take */
+    CHECK_OK(engine_rocks.drain(engine, &e), e);
+    CHECK_EQ(engine_rocks.flush(engine, &e), ERR_DISK_FULL);
+    check_rows(engine, *n);
+    shortage = NO_SHORTAGE;
+    CHECK(stats_after_reclaim(engine, 3).may_reopen);
+}
+
+/* Writes during a shortage that begins after `writes` writes to files, until the engine pauses. Only a failed
+ * compaction need not pause it. Then the engine must open again with whole batches, and with all that were durable. */
+static void run_short_of(enum shortage kind, int writes)
 {
     struct engine_subject subject = subject_new();
     struct err e = { 0 };
     uint64_t n = 0, durable = 0;
-    subject.dir = dir;
     struct engine *engine = engine_contract_create(&subject);
     CHECK_OK(put_many(engine, &n, 100, &e), e);
     if (kind == NO_SPACE_BUT_FOR_MANIFESTS)
         fill_disk_for_a_while(engine, subject.env, kind);
-    atomic_store(&shortage, kind);
-    err_t rc = ERR_OK;
-    while (rc == ERR_OK && (rc = put_many(engine, &n, 1, &e)) == ERR_OK)
-        rc = engine_rocks.durable(engine, &durable, &e);
-    bool reported =
-        err_is_shortage(rc) && engine_rocks.durable(engine, &durable, &e) == rc &&
-        engine_rocks.flush(engine, &e) == rc &&
-        strstr(e.msg, kind == NO_DESCRIPTORS ? "Too many open files" : "No space left") != NULL;
-    fprintf(stderr, "%llu batches: %s: %s\n", (unsigned long long)n, err_name(rc), e.msg);
-    engine_rocks.close(engine);
-    return reported ? CHILD_REPORTED : 1;
-}
-
-/* Runs child() in a new process, which must exit with CHILD_REPORTED. After that, the database must open again and
- * accept writes. */
-static void run_child_with(enum shortage kind)
-{
-    struct engine_subject subject = subject_new();
-    struct err e = { 0 };
-    int status;
-    char kind_text[2] = { (char)('0' + kind), 0 };
-    pid_t pid = fork();
-    CHECK(pid >= 0);
-    if (pid == 0) {
-        exec_self("--short", kind_text, subject.dir);
-        _exit(127);
+    granted = writes;
+    shortage = kind;
+    while (engine_rocks.backlog(engine) != ENGINE_BACKLOG_PAUSED &&
+           (kind != NO_SPACE_TO_COMPACT || refused < 3)) {
+        CHECK_OK(put_many(engine, &n, 1, &e), e);
+        CHECK_OK(engine_rocks.durable(engine, &durable, &e), e);
     }
-    CHECK_EQ(waitpid(pid, &status, 0), pid);
-    CHECK(WIFEXITED(status));
-    CHECK_EQ(WEXITSTATUS(status), CHILD_REPORTED);
-    struct engine *engine;
-    uint64_t n = reopen(&subject, &engine, /* min_last */ 0);
+    if (engine_rocks.backlog(engine) == ENGINE_BACKLOG_PAUSED)
+        check_pause(engine, &n, kind);
+    CHECK_OK(engine_rocks.durable(engine, &durable, &e), e);
+    shortage = kind; /* a close needs no room */
+    engine_rocks.close(engine);
+    shortage = NO_SHORTAGE;
+    n = reopen(&subject, &engine, durable);
+    check_rows(engine, n);
     CHECK_OK(put_many(engine, &n, 100, &e), e);
     CHECK_OK(engine_rocks.flush(engine, &e), e);
     engine_rocks.close(engine);
     subject_free(&subject);
 }
 
-TEST(a_flush_without_disk_space_fails_until_the_restart)
+/* So many writes reach beyond the first compaction. */
+TEST(any_write_of_a_flush_or_compaction_may_find_no_room)
 {
-    run_child_with(NO_SPACE);
+    for (int writes = 0; writes < 60; writes += 1 + writes / 30)
+        run_short_of(NO_SPACE, writes);
 }
 
-TEST(a_write_that_waits_for_such_a_flush_fails_too)
+TEST(a_write_that_waits_for_such_a_flush_goes_on)
 {
-    run_child_with(NO_SPACE_AFTER_A_WAIT);
+    run_short_of(NO_SPACE_AFTER_A_WAIT, 0);
 }
 
-TEST(a_compaction_without_disk_space_fails_until_the_restart)
+TEST(flushes_may_run_beside_compactions_without_room)
 {
-    run_child_with(NO_SPACE_TO_COMPACT);
+    for (int writes = 0; writes < 6; writes++)
+        run_short_of(NO_SPACE_TO_COMPACT, writes);
+}
+
+TEST(any_record_of_the_manifest_may_find_no_room)
+{
+    for (int writes = 0; writes < 30; writes += 1 + writes / 6)
+        run_short_of(NO_SPACE_IN_THE_MANIFEST, writes);
 }
 
 /* A failed flush makes RocksDB search for files to delete, and it then takes the new manifest for the valid one. */
 TEST(a_failed_flush_keeps_the_manifest_that_current_names)
 {
-    run_child_with(NO_SPACE_BUT_FOR_MANIFESTS);
+    run_short_of(NO_SPACE_BUT_FOR_MANIFESTS, 0);
 }
 
-TEST(a_flush_without_descriptors_fails_until_the_restart)
+TEST(a_flush_without_descriptors_pauses_too)
 {
-    run_child_with(NO_DESCRIPTORS);
+    run_short_of(NO_DESCRIPTORS, 0);
 }
 
 /* Writes batch `n` with a row in every family, and flushes it. Then scans all families but `tick`, which opens their
@@ -477,7 +527,7 @@ TEST(a_data_file_without_room_is_an_error)
     free(path);
 }
 
-/* A flush that runs out of space would stop the database. So the engine checks the free space first. */
+/* A flush that runs out of space would pause the engine. So the engine checks the free space first. */
 TEST(no_flush_is_requested_without_disk_space)
 {
     struct engine_subject subject = subject_new();
@@ -515,12 +565,4 @@ TEST(a_disk_that_others_fill_for_a_while_stops_no_idle_engine)
     subject_free(&subject);
 }
 
-struct test_case *test_cases;
-
-/* With `--short KIND DIR`, this is the process that run_child_with() has started. */
-int main(int argc, char **argv)
-{
-    if (argc == 4 && strcmp(argv[1], "--short") == 0)
-        return child(argv[2][0] - '0', argv[3]);
-    return test_main(argc, argv);
-}
+TEST_MAIN()

@@ -83,7 +83,7 @@ static void drain_frozen(struct write_back *w)
         w->drained = table->last;
         w->waiting_bytes -= table->bytes;
         w->frozen = NULL;
-    } else {
+    } else if (rc != ERR_DISK_FULL || !w->is_paused) {
         err_set(&w->failure, rc, "%s", e.msg);
     }
     announce_change(w);
@@ -94,7 +94,7 @@ static void drain_frozen(struct write_back *w)
 
 static err_t drain_up_to(struct write_back *w, uint64_t n, struct err *e)
 {
-    while (w->failure.code == ERR_OK && w->drained < n) {
+    while (w->failure.code == ERR_OK && w->drained < n && !w->is_paused) {
         if (w->is_draining || (w->frozen == NULL && w->is_writing))
             (void)env_lock_wait(w->lock, UINT64_MAX);
         else if (w->frozen == NULL)
@@ -110,6 +110,8 @@ err_t write_back_drain(struct write_back *w, uint64_t n, struct err *e)
     assert(n <= w->last);
     env_lock_enter(w->lock);
     err_t rc = drain_up_to(w, n, e);
+    if (rc == ERR_OK && w->drained < n)
+        rc = err_set(e, ERR_DISK_FULL, "the engine is paused: a flush has found no room");
     env_lock_leave(w->lock);
     return rc;
 }
@@ -129,9 +131,9 @@ err_t write_back_begin(struct write_back *w, uint64_t n, struct err *e)
     assert(n == w->last + 1);
     env_lock_enter(w->lock);
     err_t rc = drain_up_to(w, /* n: only looks for a failure */ 0, e);
-    while (rc == ERR_OK && w->backlog == ENGINE_BACKLOG_FULL)
+    while (rc == ERR_OK && w->backlog == ENGINE_BACKLOG_FULL && !w->is_paused)
         rc = drain_up_to(w, last_of_oldest(w), e);
-    if (rc == ERR_OK && w->is_full)
+    if (rc == ERR_OK && w->is_full && w->frozen == NULL)
         freeze(w);
     if (rc == ERR_OK && w->active == NULL) {
         w->active = must_malloc(sizeof *w->active);

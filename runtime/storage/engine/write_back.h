@@ -38,6 +38,8 @@ struct write_back {
     bool is_full, is_writing, is_draining;    /* the first two: of `active` */
     uint64_t drained;                         /* the last batch that the engine has */
     struct err failure;                       /* of a drain; none follows */
+    _Atomic bool
+        is_paused; /* by the engine, for good: no drain begins, and `active` has no limit */
     _Atomic uint64_t last, freezes;
     _Atomic uint64_t bytes;         /* of all tables, also of those that only readers keep */
     _Atomic uint64_t waiting_bytes; /* of `active` and `frozen` */
@@ -55,9 +57,9 @@ void write_back_put(struct write_back *w, enum engine_family family, struct byte
                     const struct bytes *value);
 void write_back_end(struct write_back *w);
 
-/* Returns when the engine has the batches up to `n`, which is at most `last`. */
+/* Returns when the engine has the batches up to `n`, which is at most `last`. ERR_DISK_FULL also if it is paused. */
 MUST_USE err_t write_back_drain(struct write_back *w, uint64_t n, struct err *e);
-/* Drains only the older table. */
+/* Drains only the older table. A pause is no error. */
 MUST_USE err_t write_back_drain_oldest(struct write_back *w, struct err *e);
 
 /* As in struct engine_ops. */

@@ -11,6 +11,7 @@
 #include "base/must.h"
 #include "base/u64.h"
 #include "range.h"
+#include "storage/rows.h"
 #include "store_int.h"
 
 enum {
@@ -121,7 +122,7 @@ static err_t sweep(struct storage *store, const struct range_part *part, struct 
     struct engine_sweep swept = { .rows_max = store->config.limits.batch_rows };
     struct env_pace pace = store_pace(store);
     err_t rc = ERR_OK;
-    while (rc == ERR_OK && quota->bytes > 0) {
+    while (rc == ERR_OK && quota->bytes > 0 && (rc = storage_check_pause(store, e)) == ERR_OK) {
         rc = store->ops->sweep(store->engine, batch, part->family, part->start, part->end, &swept,
                                e);
         if (rc != ERR_OK)
