@@ -191,10 +191,11 @@ LUA
     export FLOTILLA_ENDPOINT=$FLOTILLA_ENDPOINT,$cluster_host:${cluster_ports[i]}
 }
 
+# cluster_start STORE [OPTION...]
 cluster_start() {
     local i=$1 tries
     : >"$cluster_dir/$i.ready"
-    "$flotilla" start --config "$cluster_dir/$i.lua" >"$cluster_dir/$i.ready" 2>>"$cluster_dir/$i.log" &
+    "$flotilla" start --config "$cluster_dir/$i.lua" "${@:2}" >"$cluster_dir/$i.ready" 2>>"$cluster_dir/$i.log" &
     cluster_pids[i]=$!
     for ((tries = 0; tries < 1200; tries++)); do
         grep -q '^ready' "$cluster_dir/$i.ready" && return 0

@@ -12,6 +12,7 @@
 #include "proto/pdpb.h"
 #include "region/meta.h"
 #include "storage/damage.h"
+#include "storage/waiting.h"
 
 #define ASK_NS (3 * SECOND)
 enum {
@@ -88,8 +89,9 @@ struct node_inquiry {
         const char **addresses;      /* the last one is being asked */
         size_t n_replicas, n_addresses;
     } left;
-    size_t first, count; /* the replicas in the request */
-    struct buf request;  /* empty: none is running */
+    size_t alone, shared; /* saved replicas that are the only voter of their region, and others */
+    size_t first, count;  /* the replicas in the request */
+    struct buf request;   /* empty: none is running */
     struct net_ask ask;
 };
 
@@ -105,18 +107,22 @@ static void add_replica(void *user, const struct region_info *info)
 
 static err_t add_saved_replica(void *user, struct bytes encoded, raft_index log_base)
 {
+    struct node_inquiry *q = user;
     struct region_meta meta;
     err_t rc = region_meta_decode(encoded, &meta);
     if (rc != ERR_OK)
         return rc;
-    if (!meta.ended)
-        add_replica(user, &(struct region_info){ .id = meta.id,
-                                                 .conf_ver = meta.conf_ver,
-                                                 .version = meta.version,
-                                                 .first = log_base + 1,
-                                                 .start = buf_bytes(&meta.start),
-                                                 .end = buf_bytes(&meta.end),
-                                                 .end_unbounded = meta.end_unbounded });
+    bool is_alone = !region_meta_has_other_replicas(encoded);
+    q->alone += is_alone;
+    q->shared += !is_alone && !meta.ended;
+    if (!meta.ended && !is_alone)
+        add_replica(q, &(struct region_info){ .id = meta.id,
+                                              .conf_ver = meta.conf_ver,
+                                              .version = meta.version,
+                                              .first = log_base + 1,
+                                              .start = buf_bytes(&meta.start),
+                                              .end = buf_bytes(&meta.end),
+                                              .end_unbounded = meta.end_unbounded });
     region_meta_free(&meta);
     return ERR_OK;
 }
@@ -168,6 +174,16 @@ static void conclude(struct node_inquiry *q)
         logger_warn(o->log, "no other store confirms an intact replica: this one keeps its files",
                     logger_u64("region", q->left.replicas[0]->region),
                     logger_u64("regions", q->left.n_replicas));
+    } else if (q->alone > 0 && q->shared == 0) {
+        logger_warn(o->log, "no other store confirms an intact replica: this one keeps its files",
+                    logger_u64("regions", q->alone));
+    } else if (q->alone > 0) {
+        logger_warn(
+            o->log,
+            "other stores are intact, but lack some regions: this one gives up no data file",
+            logger_u64("regions", q->alone));
+        if (storage_order_waiting(o->env, o->config->data_dir, &e) != ERR_OK)
+            logger_error(o->log, "could not order the salvage", logger_err(&e));
     } else if (store == NULL || storage_is_in_doubt(store, NULL)) {
         logger_warn(o->log, "other stores are intact: this one gives up what it cannot read");
         if (storage_order_salvage(o->env, o->config->data_dir, store, &e) != ERR_OK)

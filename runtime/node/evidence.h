@@ -5,6 +5,8 @@
  * 1. A replica counts as evidence if it has no hole, and can catch up from the log of the store that asks.
  * 2. A store that has met an error confirms nothing. So if the error strikes all stores, the last one keeps its files.
  * 3. Silence is no evidence, and neither is the refusal of a release that does not know the method.
+ * 4. Nobody can confirm a region without another voter. A store that has one gives up no data file. If its engine does
+ *    not open at all, it sets that aside, and heals the other regions (storage/waiting.h).
  *
  * An inquiry has its own connections, because it must also work for a node that does not open. */
 #pragma once

@@ -6,6 +6,7 @@
 #include "base/container.h"
 #include "env/marks.h"
 #include "admin/merge.h"
+#include "integrity/waiting.h"
 #include "region_int.h"
 #include "admin/split_entry.h"
 
@@ -226,13 +227,18 @@ err_t region_recover(struct region_store *rs, struct err *e)
 {
     env_mark(rs->env, ENV_MARK_LOG_REPLAYED);
     assert(rs->recovery.running);
-    while (!rs->stats.store_failed && (work_once(rs) || commit_proven_entries(rs)))
+    while (!rs->stats.store_failed &&
+           (work_once(rs) || commit_proven_entries(rs) || region_waiting_commit_logs(rs)))
         continue;
     err_t rc = end_recovery(rs, e);
+    if (rc == ERR_OK)
+        rc = region_waiting_return(rs, e);
     if (rc != ERR_OK)
         return rc;
     region_install_suspend_waiting(rs);
     rs->recovery.running = false;
+    if (rs->recovery.only_replays)
+        return ERR_OK;
     list_for_each(node, &rs->regions)
         region_start(container_of(node, struct region, node));
     return ERR_OK;

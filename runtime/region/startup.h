@@ -21,6 +21,7 @@ struct region_merge;
 
 struct region_recovery {
     bool running;                     /* the store does not serve yet */
+    bool only_replays;                /* region_store_replay() */
     struct env_job *jobs, **jobs_end; /* jobs of all lanes, in the order in which they run */
     struct err error;                 /* the first failure of the store during recovery */
 };

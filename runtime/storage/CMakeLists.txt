@@ -2,14 +2,14 @@
 add_layer(storage USES base eventual txn backup env fields proto raft mvcc
   LINKS PkgConfig::rocksdb
   GROUPS apply changes damage store
-  FACE changes/changes.h apply/apps.h apply/namespaces.h checksum.h damage/damage.h ident.h start_history.h engine/engine.h engine/engine_fault.h engine/engine_mem.h apply/command.h store/store.h store/retention.h disk_account.h log.h state.h rows.h data_files.h size.h backup.h history.h
+  FACE changes/changes.h apply/apps.h apply/namespaces.h checksum.h damage/damage.h damage/waiting.h ident.h start_history.h engine/engine.h engine/engine_fault.h engine/engine_mem.h apply/command.h store/store.h store/retention.h disk_account.h log.h state.h rows.h data_files.h size.h backup.h history.h
   SOURCES engine/engine.c engine/engine_fault.c engine/engine_front.c engine/engine_mem.c engine/engine_rocks.c engine/engine_rocks_files.c engine/engine_rocks_scan.c engine/engine_rocks_options.c engine/engine_rocks_pace.c engine/engine_rocks_pause.c engine/engine_rocks_space.c engine/engine_rocks_stats.c engine/garbage.c engine/hidden.c engine/row_cache.c engine/row_tree.c engine/write_back.c engine/write_back_scan.c engine/mem_rows.c
           wal/wal_format.c wal/wal_batch.c wal/wal_segment.c wal/wal_read.c wal/wal_replay.c wal/wal.c start_history.c wal/watermark.c ident.c
           checksum.c disk_account.c layout.c apply/command.c apply/command_txn.c apply/session.c apply/sessions.c apply/results.c apply/namespaces.c system.c apply/progress.c apply/apply.c apply/apply_once.c apply/apply_steps.c apply/apply_clear.c apply/apps.c wal/wal_index.c store/unapplied.c
           store/store.c store/store_init.c store/store_recover.c store/store_records.c store/store_entries.c store/store_maintain.c store/store_relocate.c store/retention.c store/store_apply.c
           store/store_read.c store/store_skip.c store/stretches.c store/store_measure.c store/store_space.c store/store_erase.c range.c chunk.c rows.c data_files.c size.c backup.c history.c
           changes/changes.c changes/files.c changes/read.c
-          damage/doubt.c damage/guard.c damage/holes.c damage/keep_rows.c damage/apply_holes.c damage/salvage.c damage/saved_metas.c damage/store_damage.c engine/engine_rocks_clone.c engine/mem_damage.c engine/mem_file.c
+          damage/doubt.c damage/guard.c damage/holes.c damage/keep_rows.c damage/apply_holes.c damage/refusal.c damage/salvage.c damage/saved_metas.c damage/store_damage.c damage/waiting.c engine/engine_rocks_clone.c engine/mem_damage.c engine/mem_file.c
   TEST_USES sim_world uv
   TEST_LINKS storage_contract layer_storage_testing
   TESTS changes/changes_test.c start_history_test.c engine/engine_fault_test.c engine/engine_mem_test.c engine/engine_mem_threads_test.c engine/engine_rocks_test.c engine/engine_rocks_space_test.c engine/engine_rocks_model_test.c engine/engine_rocks_damage_test.c engine/row_cache_test.c engine/write_back_test.c engine/engine_shortage_test.c

@@ -67,6 +67,7 @@ void txn_batch_reset(struct txn_batch *b)
     arena_reset(&b->memory);
     b->first = b->unreported = NULL;
     b->last = &b->first;
+    b->rc = ERR_OK;
     b->kept_bytes = b->unflushed_bytes = b->change_count = 0;
 }
 
@@ -305,5 +306,10 @@ err_t txn_batch_flush(struct txn_batch *b, struct err *e)
     for (struct txn_slot *s = b->first; s != NULL; s = s->next)
         write_slot(b, s);
     b->unflushed_bytes = 0;
+    return txn_batch_error(b, e);
+}
+
+err_t txn_batch_error(const struct txn_batch *b, struct err *e)
+{
     return b->rc == ERR_OK ? ERR_OK : err_set(e, b->rc, "%s", b->error.msg);
 }

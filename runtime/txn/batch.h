@@ -75,6 +75,8 @@ const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct byt
                                     size_t len_max);
 /* At least the size of the values that the next flush writes. */
 size_t txn_batch_unflushed_bytes(const struct txn_batch *b);
+/* Returns the error of `rows`, if there was one since txn_batch_reset(). */
+MUST_USE err_t txn_batch_error(const struct txn_batch *b, struct err *e);
 /* More steps may follow, once `rows` reads what this has written. */
 MUST_USE err_t txn_batch_flush(struct txn_batch *b, struct err *e);
 /* Returns the growth since the last call. */

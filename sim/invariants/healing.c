@@ -20,7 +20,9 @@ static void check_marks(const struct watched *w, const struct seen_files *now)
     bool is_marked = disk_names_get(names, "DAMAGED") != NULL;
     REQUIRE(w, 0, now->has_met_damage || !is_marked, "a salvage removes the record of its damage");
     if (could_write && now->has_met_damage && !w->files.has_met_damage)
-        REQUIRE(w, 0, is_marked || disk_names_get(names, STORAGE_ORDER) != NULL,
+        REQUIRE(w, 0,
+                is_marked || disk_names_get(names, STORAGE_ORDER) != NULL ||
+                    w->store->waiting.exists,
                 "the next start finds a record of the damage");
     if (could_write && now->is_in_doubt && !w->files.is_in_doubt)
         REQUIRE(w, 0, disk_names_get(names, "UNREADABLE") != NULL, "a doubt survives a restart");

@@ -10,6 +10,7 @@
 #include "storage/damage.h"
 #include "storage/engine_mem.h"
 #include "storage/rows.h"
+#include "storage/waiting.h"
 
 /* Returns the bound of a bad block: any key of a client, of a transaction or of a region's records may lie beyond
  * it. */
@@ -251,4 +252,94 @@ void storm_scene_damage_two(struct storm *s)
     scene_connect(s, whole);
     scene_play_for(s, 20 * scene_election_ns(s));
     storm_fault_end_all(s);
+}
+
+/* ---- The only replica ---- */
+
+/* Returns false if the region still has another member after some seconds. */
+static bool leave_alone(struct storm *s, struct storm_machine *m, uint64_t region)
+{
+    struct region_info info;
+    for (unsigned i = 0; i < 200 && scene_find_replica(m, region, &info); i++) {
+        if (info.peer_count == 1)
+            return true;
+        const struct region_peer_info *p = &info.peers[info.peers[0].store == m->id];
+        struct region_peer_change change = { p->voter ? RAFT_CC_LEARNER : RAFT_CC_REMOVE, p->id,
+                                             0 };
+        (void)!region_change_peers(m->regions, region,
+                                   (struct region_epoch){ info.conf_ver, info.version }, &change,
+                                   /* count */ 1, NULL);
+        scene_play_for(s, 20 * MS);
+    }
+    return false;
+}
+
+struct census {
+    unsigned alone, alone_and_whole, shared, shared_and_damaged;
+};
+
+static void count_replica(void *user, const struct region_info *info)
+{
+    struct census *c = user;
+    bool is_alone = info->peer_count == 1;
+    c->alone += is_alone;
+    c->alone_and_whole += is_alone && !info->damaged;
+    c->shared += !is_alone;
+    c->shared_and_damaged += !is_alone && info->damaged;
+}
+
+static struct census census_of(struct storm_machine *m)
+{
+    struct census c = { 0 };
+    if (storm_machine_is_up(m))
+        region_each(m->regions, count_replica, &c);
+    return c;
+}
+
+/* The store crashes at any moment of its starts. The checks after the scene find a row that is lost. */
+static void crash_some(struct storm *s, struct storm_machine *m)
+{
+    while (storm_chance(s, 60 * PERCENT)) {
+        if (m->world != NULL)
+            storm_fault_crash(m, 5 * MS);
+        sim_disk_stop_at(m->disk, sim_disk_effects(m->disk) + storm_random_scaled(s, 1, 300));
+        scene_play_for(s, storm_random_scaled(s, 10 * MS, SECOND));
+    }
+    sim_disk_stop_at(m->disk, /* never */ 0);
+}
+
+void storm_scene_lose_only_replica(struct storm *s)
+{
+    storm_leaders_find(s);
+    const struct storm_leader *l = &s->leaders[storm_random(s, 0, s->leader_count - 1)];
+    struct storm_machine *m = l->machine;
+    uint64_t region = l->info.id;
+    if (storm_chance(s, 50 * PERCENT)) { /* the engine mostly lacks this split */
+        uint64_t right = scene_split_off(s, region);
+        region = right != 0 && storm_chance(s, 70 * PERCENT) ? right : region;
+        scene_transfer_to(s, m, region);
+    }
+    if (!leave_alone(s, m, region))
+        return;
+    scene_play_for(s, 3 * s->draw.region.limits.maintenance_ms * MS +
+                          3 * SECOND); /* saves the metas */
+    if (census_of(m).shared == 0 || !has_saved_metas(m))
+        return;
+    storm_trace(s, "scene", "s%u cannot open the only replica of region %llu", (unsigned)m->id,
+                (unsigned long long)region);
+    storm_fault_crash(m, 5 * MS);
+    sim_disk_withhold(m->disk, "/store/db/CURRENT", ERR_NOT_FOUND);
+    s->result->counts.lost_engines++;
+    s->lacks_whole = m->is_damaged = true;
+    crash_some(s, m);
+    struct census c;
+    for (uint64_t end = storm_now(s) + 600 * SECOND;
+         (c = census_of(m)).shared == 0 || c.shared_and_damaged > 0; scene_play_for(s, 100 * MS))
+        if (storm_now(s) > end)
+            storm_fail(s, "region %llu keeps its store from healing", (unsigned long long)region);
+    if (c.alone == 0 || c.alone_and_whole > 0 || storage_waiting_path(m->storage) == NULL)
+        storm_fail(s, "region %llu does not wait for its files", (unsigned long long)region);
+    scene_play_for(s, storm_random_scaled(s, 10 * MS, 5 * SECOND));
+    sim_disk_return_files(m->disk);
+    crash_some(s, m);
 }

@@ -204,6 +204,10 @@ static void end_long(struct storm *s)
     storm_scene_copy_wrong_row(s);
     restart_all(s);
     check_everything(s, "after a restart of all stores");
+    if (s->draw.bad_block_every_ns != 0) {
+        storm_scene_lose_only_replica(s);
+        check_everything(s, "after the files of an only replica have returned");
+    }
 }
 
 static void end_short(struct storm *s)

@@ -736,6 +736,8 @@ void storm_bad_blocks_update(struct storm_machine *m);
 bool storm_is_whole(struct storm_machine *m);
 /* Damages two members of a settled region, and cuts off a third one for a while. */
 void storm_scene_damage_two(struct storm *s);
+/* Leaves a settled region with one replica, whose store then cannot open its engine for a while. */
+void storm_scene_lose_only_replica(struct storm *s);
 
 /* ---- service.c ---- */
 

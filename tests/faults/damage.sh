@@ -94,6 +94,57 @@ stop 2
 rm "$tmp"/2/db/MANIFEST-*
 start 2
 is_healed 2 2
+
+case_of 'a store heals beside the only replica of a region, which returns with its file'
+cluster_stop
+sed -i 's/interval_ms = 0/interval_ms = 500/' "$tmp"/{1,2,3}.lua
+for store in 1 2 3; do start $store; done
+until_does "$f" namespace create cache --replicas 1 --mode txn
+stores_of_cache() {
+    "$f" region list -o json |
+        python3 -c 'import json, sys; print(*next(r["stores"] for r in json.load(sys.stdin) if str(r["start_key"]).startswith("3:")))'
+}
+is_alone() { [[ $(stores_of_cache) == ? ]]; }
+until_does is_alone
+until_does "$f" policy pause --for 10m
+until_does "$f" kv put -n cache a old
+until_does is_alone
+store=$(stores_of_cache)
+get_a() { "$f" kv get -n cache a 2>&1; }
+# lose_manifest: ruins the manifest of the stopped store, starts it, and waits until its other regions are healed.
+lose_manifest() {
+    manifest=$(cat "$tmp/$store/db/CURRENT")
+    cp "$tmp/$store/db/$manifest" "$tmp/manifest"
+    printf 'garbage!' | dd of="$tmp/$store/db/$manifest" bs=1 seek=20 conv=notrunc status=none
+    rm -f "$tmp/$store/SALVAGED"
+    start "$store"
+    until_says "$tmp/$store/db/waiting/db" get_a
+    until_does leads "$store"
+    until_does has_all_rows
+}
+stop "$store"
+start "$store"
+until_does "$f" kv put -n cache b 'only in the log'
+cluster_kill "$store"
+lose_manifest
+run 3 "$f" kv put -n cache a new
+errs 'put the damaged or missing file back'
+cluster_kill "$store"
+start "$store"
+until_says db/waiting get_a
+cp "$tmp/manifest" "$tmp/$store/db/waiting/db/$manifest"
+until_says old "$f" kv get -n cache a
+until_says 'only in the log' "$f" kv get -n cache b
+until_does "$f" region check
+
+case_of 'only the operator gives up such a region'
+stop "$store"
+lose_manifest
+stop "$store"
+cluster_start "$store" --accept-loss || failed 'the store does not start with --accept-loss'
+until_errs 'no key' "$f" kv get -n cache a
+until_does "$f" kv put -n cache a new
+until_does ls "$tmp/$store"/db/kept-*/db/"$manifest"
 cluster_stop || failed 'a store has not stopped cleanly'
 
 case_of 'a metric shows a read error while it lasts'
@@ -111,6 +162,27 @@ unreadable() { "$f" kv get -n orders k01000 --timeout 200; "$f" metrics --prefix
 until_says '"value": 1' unreadable
 cp "$tmp/whole" "${place%:*}"
 until_says '"value": 0' unreadable
+sed 's/"k0/"t0/' "$tmp/rows" >"$tmp/more"
+run 0 "$f" kv load -n app "$tmp/more"
+node_stop
+
+case_of 'a put to an unreadable row stops no other write, and is not applied later'
+node_start || die 'the node did not start'
+file=$(grep -la 'name.*cas' "$tmp"/alone/data/db/*.sst | xargs ls -S | head -1)
+cp "$file" "$tmp/whole" && truncate -s 1000 "$file"
+run '1|2|3|4' "$f" kv put -n app t01000 refused --timeout 2000
+errs 'nothing was done. Put the file back'
+run 0 "$f" kv put -n orders k00001 "$("$f" kv get -n orders k00001)"
+run 0 "$f" namespace create other
+run 0 "$f" kv put -n other a 1
+run 1 grep 'store stopped' "$node_dir/log"
+node_kill
+cp "$tmp/whole" "$file"
+node_start || die 'the node did not start'
+until_does "$f" kv get -n app t01000
+[[ $out != refused ]] || failed 'a refused write was applied'
+run 0 "$f" namespace drop other --yes
+run 0 "$f" store compact
 node_stop
 
 case_of 'a single node serves its other keys, and names the lost ones'

@@ -13,6 +13,7 @@
 #include "region_int.h"
 
 #include "base/must.h"
+#include "integrity/waiting.h"
 
 #include <assert.h>
 
@@ -71,6 +72,8 @@ static err_t propose_stamped(struct region *r, enum command_kind kind, const str
                              struct err *e)
 {
     uint64_t hlc;
+    if (region_waits(r))
+        return region_waiting_refuse(r, e);
     if (!region_clock_stamp(r->rs, &hlc))
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "this store's clock cannot issue a stamp now: try again");
@@ -245,7 +248,7 @@ static err_t check_change(const struct region *r, const struct raft_status *s,
     unsigned long long peer = c->peer;
     bool voter = is_voter(s, c->peer);
     if (region_meta_store(&r->meta, c->peer) == 0) /* not a member yet */
-        return check_new_peer(r, c, e);
+        return region_waits(r) ? region_waiting_refuse(r, e) : check_new_peer(r, c, e);
     if (c->peer == r->peer && c->kind != RAFT_CC_VOTER)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "peer %llu is the leader: transfer its leadership first", peer);

@@ -7,6 +7,7 @@
 #include "env/marks.h"
 #include "kept_files.h"
 #include "region_int.h"
+#include "waiting.h"
 
 /* The field `ctx` of REGION_MSG_MEMBER. */
 enum {
@@ -56,6 +57,7 @@ void region_damage_check(struct region *r)
                      logger_u64("region", r->meta.id), logger_err(&why));
     }
     r->damage->loss = loss;
+    r->damage->has_waiting_rows = storage_range_waits(rs->store, &keys);
     r->damage->is_last_resort = r->damage->is_last_resort || region_is_alone(r);
 }
 
@@ -81,8 +83,8 @@ size_t region_store_damaged(const struct region_store *rs, uint64_t *ids, size_t
 
 bool region_stands_aside(const struct region *r)
 {
-    return r->damage != NULL &&
-           (!r->damage->is_last_resort || r->damage->loss == STORAGE_LACKS_SYSTEM);
+    return r->damage != NULL && (!r->damage->is_last_resort ||
+                                 r->damage->loss == STORAGE_LACKS_SYSTEM || region_waits(r));
 }
 
 err_t region_damage_refuse(struct region *r, struct region_hint *hint, struct err *e)
@@ -90,6 +92,8 @@ err_t region_damage_refuse(struct region *r, struct region_hint *hint, struct er
     struct storage_range keys = region_meta_keys(&r->meta);
     if (!r->damage->is_last_resort)
         return region_not_leader(r, hint, e);
+    if (region_waits(r))
+        return region_waiting_refuse(r, e);
     (void)storage_loss(r->rs->store, &keys, e);
     return ERR_DATA_LOSS;
 }
@@ -494,4 +498,5 @@ void region_damage_tick(struct region_store *rs)
     /* a start that still found the holes would skip the writes that follow */
     if (has_changed && rs->config.accept_loss && storage_save_holes(rs->store, &e) != ERR_OK)
         region_fail(rs, e.code, &e);
+    region_waiting_tick(rs);
 }

@@ -29,6 +29,7 @@ struct region_damage {
     struct list node; /* rs->damaged */
     struct region *region;
     enum storage_loss loss;
+    bool has_waiting_rows; /* storage_range_waits() */
 
     enum { DAMAGE_WAITING, DAMAGE_PAUSED, DAMAGE_FETCHING } step;
     raft_index paused_at; /* no later entry is applied */
@@ -52,7 +53,7 @@ void region_damage_end(struct region *r);
 void region_damage_tick(struct region_store *rs); /* in every tick of Raft */
 void region_damage_receive(struct region *r, const struct raft_msg *m);
 
-/* True if the replica is damaged, and not the last resort. */
+/* True if the replica is damaged, and is not the last resort or can serve nothing. */
 bool region_stands_aside(const struct region *r);
 /* Returns the error for a request to such a replica. */
 err_t region_damage_refuse(struct region *r, struct region_hint *hint, struct err *e);

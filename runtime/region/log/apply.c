@@ -236,6 +236,9 @@ static err_t add_entry(struct region_apply_batch *batch, struct region *r,
         storage_apply_expect_range(batch->apply, &keys);
     if (rc == ERR_OK && r->damage != NULL && region_is_alone(r))
         storage_apply_alone(batch->apply);
+    /* A replica that is alone begins a new term at each start. */
+    if (rc == ERR_OK && region_is_alone(r) && ent->term == r->led_term)
+        storage_apply_may_refuse(batch->apply);
     return rc;
 }
 

@@ -461,6 +461,11 @@ static void end_writes(struct region *r, struct region_proposal *p, uint32_t slo
 {
     struct region_store *rs = r->rs;
     struct storage_apply *apply = rs->applier.batch.apply;
+    if (storage_apply_outcome(apply, slot) == ERR_UNAVAILABLE) {
+        struct err why;
+        proposal_end(r, p, storage_refuse_unreadable(rs->store, &why), why.msg);
+        return;
+    }
     if (storage_apply_outcome(apply, slot) != ERR_OK) {
         proposal_end(r, p, ERR_EPOCH_NOT_MATCH,
                      "the region changed before the write was applied: nothing was done; refresh "
@@ -681,6 +686,9 @@ static err_t check_limits(struct region *r, struct region_write *w)
     for (uint32_t i = 0; r->damage != NULL && i < w->count; i++)
         if (storage_check_command(rs->store, r->meta.id, &w->commands[i], e) != ERR_OK)
             return r->damage->is_last_resort ? ERR_DATA_LOSS : region_not_leader(r, &w->hint, e);
+    for (uint32_t i = 0; rs->engine_hangs && region_is_alone(r) && i < w->count; i++)
+        if (storage_check_readable(rs->store, &w->commands[i], e) != ERR_OK)
+            return ERR_UNAVAILABLE;
     if (w->cost + STORAGE_ENTRY_HEADER > rs->log_writer.entry_max || w->count > COMMAND_COUNT_MAX)
         return err_set(
             e, ERR_TOO_LARGE,

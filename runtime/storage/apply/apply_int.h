@@ -147,6 +147,11 @@ void apply_forget_holes_at(struct apply *apply, uint64_t region);
  * after an accepted loss. */
 void apply_share_holes(struct apply *apply, uint64_t region, uint64_t right);
 
+/* refusal.c */
+/* Ends a batch that is not committed. The caller unloads the deduplication records of its regions, and reloads the
+ * system's rows if a command has changed them. */
+void apply_undo(struct apply *apply);
+
 /* apps.c, which also has apply_split() and apply_merge(). In one batch these must not follow a COMMAND_APP of
  * their regions. */
 err_t apply_app(struct apply *apply, uint64_t region, const struct command *command, struct err *e);

@@ -178,8 +178,7 @@ err_t namespaces_load(struct namespaces *all, const struct engine_ops *ops, stru
     else
         err_set(e, rc, "no memory for namespaces");
     if (rc != ERR_OK) {
-        free_tables(all->staged);
-        all->staged = NULL;
+        namespaces_discard(all);
         return rc;
     }
     namespaces_publish(all);
@@ -299,6 +298,12 @@ void namespaces_publish(struct namespaces *all)
         free_tables(all->staged->older);
         all->staged->older = NULL;
     }
+    all->staged = NULL;
+}
+
+void namespaces_discard(struct namespaces *all)
+{
+    free_tables(all->staged);
     all->staged = NULL;
 }
 

@@ -65,3 +65,5 @@ MUST_USE err_t namespaces_stage_drop(struct namespaces *all, uint32_t id, bool f
                                      const struct storage_namespace **ret);
 /* Apply thread only. Shows readers all changes that were staged since the last call. */
 void namespaces_publish(struct namespaces *all);
+/* Apply thread only. Forgets them instead. */
+void namespaces_discard(struct namespaces *all);

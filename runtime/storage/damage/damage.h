@@ -85,5 +85,13 @@ struct engine *storage_engine(struct storage *store);
 
 /* For the entry that was added last: its region has no other voter. Then lost deduplication records count as absent. */
 void storage_apply_alone(struct storage_apply *apply);
+/* For the entry that was added last: no other store has it, and no earlier run has applied it. If it needs a row that
+ * cannot be read, it then has no effect, durably, and its outcome is ERR_UNAVAILABLE. The store does not fail. */
+void storage_apply_may_refuse(struct storage_apply *apply);
+/* Returns the error for the writes of such an entry. */
+err_t storage_refuse_unreadable(const struct storage *store, struct err *e);
+/* While the store is in doubt, reads the command's rows from the disk, and returns that error if it cannot. */
+MUST_USE err_t storage_check_readable(struct storage *store, const struct command *command,
+                                      struct err *e);
 /* After storage_apply_run(): true if a request of the entry was not applied. Its results mean nothing. */
 bool storage_apply_has_skipped(const struct storage_apply *apply, uint32_t slot);

@@ -5,11 +5,13 @@
  *
  *   UNREADABLE    the engine's error, so that the doubt survives a restart. RocksDB then holds its compactions
  *   SALVAGE_NOW   the order to give up what cannot be read. It counts for one start, and for no later error.
- *                 Unless it is blank, it counts only for the data files that it names */
+ *                 Unless it is blank, it counts only for the data files that it names.
+ *                 With the text STORAGE_WAITING it counts only for an engine that does not open at all */
 #include "storage/damage.h"
 
 #include "base/duration.h"
 #include "base/must.h"
+#include "storage/waiting.h"
 #include "store/store_int.h"
 
 /* The doubt lasts at least so long after an error, so that a disk that fails now and then gets no leaders. */
@@ -91,6 +93,7 @@ bool storage_is_in_doubt(const struct storage *store, struct err *cause)
 void store_retry_read(struct storage *store)
 {
     struct err cause;
+    store_look_at_waiting(store);
     if (!storage_is_in_doubt(store, &cause)) {
         remove_stale_order(store);
         return;
@@ -155,6 +158,28 @@ bool store_has_order_for(struct storage *store, const char *error)
         names_all = engine_names_data_file(text, file);
     buf_free(&order);
     return exists && (is_blank || names_all);
+}
+
+bool store_has_order_to_wait(struct storage *store)
+{
+    struct buf order = { 0 };
+    bool exists;
+    (void)!store_read_text(store, STORAGE_ORDER, &order, &exists, NULL);
+    bool is_given = strcmp((const char *)order.data, STORAGE_WAITING) == 0;
+    buf_free(&order);
+    return is_given;
+}
+
+err_t storage_order_waiting(struct env *env, const char *dir, struct err *e)
+{
+    char *path = store_path_join(dir, STORAGE_ORDER);
+    bool is_dir;
+    uint64_t size;
+    err_t rc = env_stat(env, path, &is_dir, &size, e); /* the order of an operator stays */
+    if (rc == ERR_NOT_FOUND)
+        rc = env_write_file(env, path, BYTES(STORAGE_WAITING), e);
+    free(path);
+    return rc;
 }
 
 err_t storage_order_salvage(struct env *env, const char *dir, struct storage *running,

@@ -172,7 +172,10 @@ static err_t guarded_flush(struct engine *engine, struct err *e)
 {
     struct guard *guard = guard_of(engine);
     struct err cause = { 0 };
-    return notice(guard, guard->inner->flush(engine, &cause), &cause, e);
+    env_lock_enter(guard->flushing);
+    err_t rc = guard->inner->flush(engine, &cause);
+    env_lock_leave(guard->flushing);
+    return notice(guard, rc, &cause, e);
 }
 
 static err_t guarded_durable(struct engine *engine, uint64_t *n, struct err *e)
@@ -191,7 +194,10 @@ static err_t guarded_ingest(struct engine *engine, enum engine_family family, co
 {
     struct guard *guard = guard_of(engine);
     struct err cause = { 0 };
-    return notice(guard, guard->inner->ingest(engine, family, path, &cause), &cause, e);
+    env_lock_enter(guard->flushing);
+    err_t rc = guard->inner->ingest(engine, family, path, &cause);
+    env_lock_leave(guard->flushing);
+    return notice(guard, rc, &cause, e);
 }
 
 static err_t guarded_drop_files(struct engine *engine, enum engine_family family,
@@ -356,6 +362,8 @@ err_t guard_open(struct guard *guard, struct env *env, const struct engine_ops *
     guard->ops.snapshot_free = guarded_snapshot_free;
     err_t rc = env_lock_new(env, &guard->lock, e);
     if (rc == ERR_OK)
+        rc = env_lock_new(env, &guard->flushing, e);
+    if (rc == ERR_OK)
         rc = guarded_get(engine, ENGINE_RAFT_STATE, BYTES(LAYOUT_HOLES_KEY), ENGINE_READ_DISK,
                          &guard->holes, e);
     guard->has_holes = guard->holes.len > 0;
@@ -372,6 +380,7 @@ err_t guard_open(struct guard *guard, struct env *env, const struct engine_ops *
 void guard_close(struct guard *guard)
 {
     env_lock_free(guard->lock);
+    env_lock_free(guard->flushing);
     buf_free(&guard->holes);
     buf_free(&guard->planned);
 }

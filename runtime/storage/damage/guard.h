@@ -17,7 +17,8 @@ struct guard {
     /* Set before guard_open(). NULL: the engine's ERR_CORRUPTION is passed on. */
     void (*noticed)(struct guard *guard, const struct err *e);
 
-    struct env_lock *lock; /* for `holes`, `planned` and `has_changed` */
+    struct env_lock *lock;     /* for `holes`, `planned` and `has_changed` */
+    struct env_lock *flushing; /* lets the APPLY lane flush beside the BULK lane */
     struct buf holes, planned;
     _Atomic bool has_holes;
     bool has_changed; /* since guard_put_holes() */

@@ -5,7 +5,8 @@
  *   new   [ a .. f ][ g ..) (.. p ][ q .. z ]     2. in the span of the missing file, it gets the old rows
  *
  * If no clone can be made, the new engine begins empty, and gets all rows. If the old one does not open, or has lost
- * applied indexes, the new one gets only the saved metas (saved_metas.c), and all keys are a hole.
+ * applied indexes, the new one gets only the saved metas (saved_metas.c), and all keys are a hole. If the store
+ * has the only voter of a region, all old files then go to db/waiting instead (waiting.h).
  *
  * The directory db/ may be a volume, so the engines change places inside of it:
  *
@@ -20,6 +21,7 @@
 #include "base/must.h"
 #include "chunk.h"
 #include "engine/engine_front.h"
+#include "storage/waiting.h"
 #include "store/store_int.h"
 
 enum {
@@ -43,6 +45,7 @@ struct salvage {
     enum engine_family read_family; /* with `read_key`: how far that search has come */
     struct buf read_key;
     bool is_clone;
+    bool has_waiting;        /* a region needs the old engine */
     bool lacks_order;        /* it only finds out whether the store could be filled again */
     struct buf spans, holes; /* `spans`: where the new engine has wrong rows */
 };
@@ -318,11 +321,13 @@ static void lose_records(struct salvage *s, uint64_t region)
         &s->holes, &(struct range_part){ ENGINE_SESSIONS, BYTES(""), bytes_from(end, sizeof end) });
 }
 
-/* Puts the saved metas into the batch. Beside old rows they must be exact. Without old rows, every region must have
- * another replica. ERR_DATA_LOSS: that is not so. */
+/* Puts the saved metas into the batch. Beside old rows they must be exact. Without old rows, the regions that have
+ * no other replica wait: but not all of them, and not while others do. ERR_DATA_LOSS: that is not so. */
 static err_t put_saved_metas(struct salvage *s, struct err *e)
 {
     struct saved_metas saved;
+    uint64_t alone = 0;
+    bool can_heal = false;
     err_t rc = store_read_metas(s->store, s->old, &saved, e);
     if (rc == ERR_NOT_FOUND || rc == ERR_CORRUPTION || (rc == ERR_OK && s->old && !saved.is_exact))
         rc = err_set(e, ERR_DATA_LOSS, "the store has no other record of its regions");
@@ -334,10 +339,17 @@ static err_t put_saved_metas(struct salvage *s, struct err *e)
             kind != LAYOUT_META)
             continue;
         lose_records(s, region);
-        if (!s->store->config.has_other_replicas(row.value))
-            rc = err_set(e, ERR_DATA_LOSS, "region %llu has no other replica",
-                         (unsigned long long)region);
+        if (s->store->config.has_other_replicas(row.value))
+            can_heal = true;
+        else
+            alone = region;
     }
+    s->has_waiting = alone != 0;
+    if (rc == ERR_OK && s->has_waiting && (rc = store_find_waiting(s->store, e)) == ERR_OK &&
+        (!can_heal || s->store->waiting.exists))
+        rc = err_set(e, ERR_DATA_LOSS, "region %llu has no other replica%s",
+                     (unsigned long long)alone,
+                     can_heal ? ", and db/" STORAGE_WAITING " has an earlier engine" : "");
     buf_free(&saved.file);
     return rc == ERR_OK ? write_batch(s, /* bytes_min */ 0, e) : rc;
 }
@@ -526,8 +538,14 @@ static err_t select_abandoned(void *user, const char *name, bool is_dir)
     return is_abandoned ? select_any(user, name, is_dir) : ERR_OK;
 }
 
-/* Moves the selected files into db/, or into a new directory there if `prefix` is not NULL. */
-static err_t move_files(struct storage *store, const char *from, const char *prefix,
+static err_t select_new(void *user, const char *name, bool is_dir)
+{
+    return select_any(user, name, is_dir && strcmp(name, STORAGE_WAITING) != 0);
+}
+
+/* Moves the selected files into `into`, or into a new directory there if `prefix` is not NULL. */
+static err_t move_files(struct storage *store, const char *from, const char *into,
+                        const char *prefix,
                         err_t (*select)(void *user, const char *name, bool is_dir),
                         const char *list, struct err *e)
 {
@@ -535,9 +553,9 @@ static err_t move_files(struct storage *store, const char *from, const char *pre
     struct selection s = { .list = list };
     err_t rc = env_dir_list(env, from, select, &s, e);
     bool is_new = rc == ERR_OK && prefix != NULL && s.names.len > 0;
-    char *to = is_new ? must_format("%s/%s%016llx", store->db_path, prefix,
-                                    (unsigned long long)env_random_u64(env))
-                      : must_strdup(store->db_path);
+    char *to =
+        is_new ? must_format("%s/%s%016llx", into, prefix, (unsigned long long)env_random_u64(env))
+               : must_strdup(into);
     if (is_new && (rc = env_mkdir(env, to, e)) == ERR_OK && select == select_abandoned)
         logger_warn(store->log_to, "abandoned files stay until you delete them",
                     logger_text("path", to));
@@ -582,23 +600,31 @@ static err_t rename_to(struct storage *store, const char *path, const char *name
     return rc;
 }
 
+static err_t set_old_aside(struct storage *store, const char *into, struct err *e)
+{
+    return move_files(store, store->db_path, into, /* prefix */ NULL, select_any, NULL, e);
+}
+
 static err_t move_old_out(struct storage *store, const char *ready, struct err *e)
 {
     struct buf list = { 0 };
     bool is_clone;
-    err_t rc = store_read_text(store, "db/ready/" ABANDONED_LIST, &list, &is_clone, e);
+    err_t rc = if_present(store, "ready/" STORAGE_WAITING "/db", set_old_aside, e);
     if (rc == ERR_OK)
-        rc = move_files(store, store->db_path, ABANDONED_PREFIX, select_abandoned,
+        rc = store_read_text(store, "db/ready/" ABANDONED_LIST, &list, &is_clone, e);
+    if (rc == ERR_OK)
+        rc = move_files(store, store->db_path, store->db_path, ABANDONED_PREFIX, select_abandoned,
                         is_clone ? (const char *)list.data : NULL, e);
     if (rc == ERR_OK)
-        rc = move_files(store, store->db_path, STORE_KEPT_PREFIX, select_any, NULL, e);
+        rc = move_files(store, store->db_path, store->db_path, STORE_KEPT_PREFIX, select_any, NULL,
+                        e);
     buf_free(&list);
     return rc == ERR_OK ? rename_to(store, ready, "moving", e) : rc;
 }
 
 static err_t move_new_in(struct storage *store, const char *moving, struct err *e)
 {
-    err_t rc = move_files(store, moving, /* prefix */ NULL, select_any, NULL, e);
+    err_t rc = move_files(store, moving, store->db_path, /* prefix */ NULL, select_new, NULL, e);
     return rc == ERR_OK ? env_remove(store->env, moving, e) : rc;
 }
 
@@ -630,7 +656,8 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
     err_t rc =
         cause->code == ERR_DATA_LOSS ? ERR_CORRUPTION : s.ops->open(store->env, &config, &s.old, e);
     bool has_no_rows = rc == ERR_CORRUPTION;
-    s.lacks_order = has_no_rows && !store_has_order_for(store, /* any file */ "");
+    s.lacks_order = has_no_rows && !store_has_order_for(store, /* any file */ "") &&
+                    !store_has_order_to_wait(store);
     if (!s.lacks_order)
         logger_warn(store->log_to, "salvaging the rows of a damaged engine", logger_err(cause));
     if (rc == ERR_OK) {
@@ -641,6 +668,8 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
     s.old = NULL;
     if (has_no_rows)
         rc = build(&s, /* errors */ NULL, e);
+    if (rc == ERR_OK && s.has_waiting)
+        rc = store_prepare_waiting(store, s.path, e);
     if (rc == ERR_UNAVAILABLE && s.lacks_order)
         *e = *cause;
     assert(store->doubt.has_order || cause->code == ERR_DATA_LOSS ||

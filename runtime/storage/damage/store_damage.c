@@ -130,7 +130,10 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
 {
     unsigned earlier = recent_salvages(store, NULL, NULL);
     uint64_t began = env_now(store->env);
-    bool has_order = store->doubt.has_order && store_has_order_for(store, cause->msg);
+    bool has_order =
+        store->doubt.has_order &&
+        (store_has_order_for(store, cause->msg) ||
+         (store_has_order_to_wait(store) && engine_fault_of(cause->msg).data_file == 0));
     /* ERR_DATA_LOSS is no message of the engine: the store has found that files are gone */
     if (!has_order && cause->code != ERR_DATA_LOSS && !engine_proves_damage(cause->msg))
         return await_order(store, *cause, e);

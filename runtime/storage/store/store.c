@@ -213,9 +213,10 @@ static err_t open_engine(struct storage *store, struct err *e)
     struct engine_config config = store->config.engine_config;
     config.path = store->db_path;
     config.create = false;
-    config.keeps_files = store->config.has_other_replicas != NULL;
+    config.keeps_files |= store->config.has_other_replicas != NULL;
     /* a compaction of the unreadable file would stop the engine again */
-    config.holds_compactions = store->space.reclaim.holds = store_was_in_doubt(store);
+    store->space.reclaim.holds = store_was_in_doubt(store);
+    config.holds_compactions |= store->space.reclaim.holds;
     err_t rc = store->config.engine->open(store->env, &config, &store->engine, e);
     bool has_files = false; /* an empty db/ may be a volume that is not mounted */
     if (rc == ERR_DATA_LOSS)
@@ -265,6 +266,8 @@ static err_t open_parts(struct storage *store, const struct err *damage, struct 
         rc = store_remove_mark(store, "INIT", e);
     if (rc == ERR_OK)
         rc = store_salvage_if_damaged(store, damage, e);
+    if (rc == ERR_OK)
+        rc = store_find_waiting(store, e);
     if (rc == ERR_OK)
         rc = open_engine(store, e);
     if (rc == ERR_OK)
@@ -328,6 +331,7 @@ static void store_free(struct storage *store)
     env_file_close(store->lock_file); /* last, because it unlocks the directory */
     free(store->path);
     free(store->db_path);
+    free(store->waiting.path);
     free(store->wal_path);
     free(store);
 }

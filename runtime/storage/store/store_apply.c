@@ -29,6 +29,7 @@ struct item {
     bool has_commands;
     bool exactly_once;      /* at least one command is an exactly-once write */
     bool is_alone;          /* storage_apply_alone() */
+    bool may_refuse;        /* storage_apply_may_refuse() */
     bool has_skipped;       /* storage_apply_has_skipped() */
     bool reads_region;      /* a command reads the region's apps or results */
     uint64_t right;         /* the other region of a split or a merge, else 0 */
@@ -36,7 +37,7 @@ struct item {
     struct bytes split_key; /* empty: not known */
     bool has_range;
     struct storage_range range; /* commands with a key outside of it are counted as misplaced */
-    err_t outcome;              /* ERR_OK, or ERR_EPOCH_NOT_MATCH: the entry is skipped */
+    err_t outcome;              /* not ERR_OK: the entry is skipped */
     uint32_t first, count;      /* its commands in apply->commands */
     uint32_t changes_end;       /* how many changes apply->steps had after it */
     struct txn_growth growth;
@@ -76,6 +77,7 @@ struct storage_apply {
     uint32_t versioned;      /* commands on versioned keys in the decoded items */
     uint32_t misplaced;      /* commands whose key is outside of their region's range */
     bool ran;                /* storage_apply_run() has applied the items */
+    bool has_refused;        /* it has skipped one that needs an unreadable row */
     bool fills;              /* a command of the decoded items has a `fill` */
     bool any_values;         /* at least one result owns a value, which must be freed */
     bool has_steps;          /* a command of the decoded items is a COMMAND_TXN */
@@ -99,7 +101,7 @@ void storage_apply_reset(struct storage_apply *apply)
     apply->count = apply->command_count = apply->meta_count = apply->snap_count = 0;
     apply->bytes = 0;
     apply->decoded = apply->versioned = apply->misplaced = apply->size_count = 0;
-    apply->ran = apply->fills = apply->any_values = apply->has_steps = false;
+    apply->ran = apply->has_refused = apply->fills = apply->any_values = apply->has_steps = false;
 }
 
 void storage_apply_free(struct storage_apply *apply)
@@ -149,6 +151,12 @@ void storage_apply_alone(struct storage_apply *apply)
 {
     assert(apply->count > 0 && !apply->ran);
     apply->items[apply->count - 1].is_alone = true;
+}
+
+void storage_apply_may_refuse(struct storage_apply *apply)
+{
+    assert(apply->count > 0 && !apply->ran);
+    apply->items[apply->count - 1].may_refuse = true;
 }
 
 void storage_apply_split(struct storage_apply *apply, uint64_t right)
@@ -411,6 +419,7 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
         apply_note_steps(store->apply);
         txn_batch_changes(apply->steps, &item->changes_end);
         item->growth = txn_batch_take_growth(apply->steps);
+        rc = rc == ERR_OK ? txn_batch_error(apply->steps, e) : rc;
     }
     if (rc == ERR_OK && item->right != 0 && item->outcome == ERR_OK)
         rc = copy_or_merge_sessions(store->apply, item, e);
@@ -452,7 +461,8 @@ static err_t commit_batch(struct storage *store, const struct storage_apply *app
 
 /* A small step can write large stored values again, so the size of the entries does not limit that of the engine batch.
  * Call this between entries. One entry writes each row of its region once at most. */
-static err_t commit_if_large(struct storage *store, struct storage_apply *apply, struct err *e)
+static err_t commit_if_large(struct storage *store, struct storage_apply *apply,
+                             bool *has_committed, struct err *e)
 {
     if (!apply->has_steps || txn_batch_unflushed_bytes(apply->steps) < step_value_bytes(store))
         return ERR_OK;
@@ -460,9 +470,54 @@ static err_t commit_if_large(struct storage *store, struct storage_apply *apply,
         return ERR_OK; /* a crash must not part them from the entries */
     size_t conflict_bytes = store->apply->conflict_bytes; /* the results keep these values */
     err_t rc = commit_batch(store, apply, e);
+    *has_committed = true;
     if (rc == ERR_OK)
         begin_batch(store, apply);
     store->apply->conflict_bytes = conflict_bytes;
+    return rc;
+}
+
+/* Undoes the engine batch, in which the entry `last` could not read a row, and begins one that skips that entry. */
+static err_t refuse_item(struct storage *store, struct storage_apply *apply, struct item *last,
+                         struct err *e)
+{
+    bool changes_system = false;
+    apply_undo(store->apply);
+    for (const struct item *item = apply->items; item <= last; item++) {
+        sessions_unload(store->apply->sessions, item->region);
+        for (uint32_t i = item->first; i < item->first + item->count; i++) {
+            struct command_with_result *c = &apply->commands[i];
+            changes_system |= c->command.kind == COMMAND_SYSTEM;
+            storage_result_free(&c->result);
+            c->result = (struct storage_result){ 0 };
+        }
+    }
+    last->outcome = ERR_UNAVAILABLE;
+    last->hlc = last->count = 0;
+    apply->has_refused = true;
+    store->apply->tso_staged = apply_tso_window_end(store->apply);
+    err_t rc = changes_system ? system_load(store->system, e) : ERR_OK;
+    begin_batch(store, apply);
+    return rc;
+}
+
+/* A batch cannot be undone if a part of it is committed, or if it has made holes. */
+static err_t apply_items(struct storage *store, struct storage_apply *apply, struct err *e)
+{
+    bool is_final = false;
+    err_t rc = ERR_OK;
+    for (uint32_t next = 0; next < apply->count && rc == ERR_OK;) {
+        struct item *item = &apply->items[next++];
+        rc = commit_if_large(store, apply, &is_final, e);
+        if (rc == ERR_OK)
+            rc = apply_item(store, apply, item, e);
+        is_final |= item->has_skipped;
+        if (rc == ERR_UNAVAILABLE && item->may_refuse && item->count > 0 && store->doubt.is_on &&
+            !is_final) {
+            rc = refuse_item(store, apply, item, e);
+            next = 0;
+        }
+    }
     return rc;
 }
 
@@ -470,12 +525,7 @@ static err_t commit_if_large(struct storage *store, struct storage_apply *apply,
 static err_t apply_batch(struct storage *store, struct storage_apply *apply, struct err *e)
 {
     begin_batch(store, apply);
-    err_t rc = ERR_OK;
-    for (uint32_t i = 0; i < apply->count && rc == ERR_OK; i++) {
-        rc = commit_if_large(store, apply, e);
-        if (rc == ERR_OK)
-            rc = apply_item(store, apply, &apply->items[i], e);
-    }
+    err_t rc = apply_items(store, apply, e);
     for (uint32_t i = 0; i < apply->snap_count && rc == ERR_OK; i++) {
         const struct snap *snap = &apply->snaps[i];
         apply->newest = snap->state.hlc > apply->newest ? snap->state.hlc : apply->newest;
@@ -508,8 +558,9 @@ err_t store_apply_for_recovery(struct storage *store, struct storage_apply *appl
         rc = apply_batch(store, apply, e);
     if (rc != ERR_OK)
         return rc;
-    for (uint32_t i = 0; i < apply->command_count; i++)
-        store_erase_note(store, &apply->commands[i].command);
+    for (const struct item *item = apply->items; item < apply->items + apply->count; item++)
+        for (uint32_t i = 0; i < item->count; i++)
+            store_erase_note(store, &apply->commands[item->first + i].command);
     count_commands(store, apply);
     apply->ran = true;
     return ERR_OK;
@@ -525,6 +576,9 @@ err_t storage_apply_run(struct storage *store, struct storage_apply *apply, stru
             rc = store_fail(store, rc, e);
     }
     store_stage_leave(&store->applying);
+    /* A start would apply the refused entry, if the file is back by then. So no result may be known before this. */
+    if (rc == ERR_OK && apply->has_refused && (rc = storage_make_durable(store, e)) != ERR_OK)
+        rc = store_fail(store, rc, e);
     return rc;
 }
 

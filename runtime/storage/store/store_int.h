@@ -117,10 +117,17 @@ struct storage {
     struct {
         _Atomic bool is_on;
         _Atomic uint64_t
-            lasts_until;          /* env_now(), at least; 0: no read has failed since the start */
-        struct err cause;         /* needs `failure_lock` */
-        bool has_order;           /* this start has found the file STORAGE_ORDER */
-    } doubt;                      /* doubt.c */
+            lasts_until;  /* env_now(), at least; 0: no read has failed since the start */
+        struct err cause; /* needs `failure_lock` */
+        bool has_order;   /* this start has found the file STORAGE_ORDER */
+    } doubt;              /* doubt.c */
+    struct {
+        char *path;
+        _Atomic bool exists;
+        uint32_t tried,
+            seen;       /* checksums of its engine's files: after the start, and at the last look */
+        unsigned calls; /* of store_look_at_waiting() */
+    } waiting;          /* waiting.c */
     struct env_lock *saving_lock; /* saved_metas.c */
     bool has_saved_metas;         /* the file REGIONS is there */
 
@@ -184,6 +191,17 @@ void store_retry_read(struct storage *store);
 /* True if there is an order that is empty, or names the data file of the engine's error. */
 bool store_has_order_for(struct storage *store, const char *error);
 bool store_has_order(struct storage *store);
+
+/* True if the order is that of storage_order_waiting(). */
+bool store_has_order_to_wait(struct storage *store);
+
+/* waiting.c */
+
+/* Makes the directory STORAGE_WAITING in `parent`, with all but the files of the old engine. */
+MUST_USE err_t store_prepare_waiting(struct storage *store, const char *parent, struct err *e);
+MUST_USE err_t store_find_waiting(struct storage *store, struct err *e);
+/* BULK lane, about once a second. */
+void store_look_at_waiting(struct storage *store);
 
 /* salvage.c: for an engine that is not open */
 

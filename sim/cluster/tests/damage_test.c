@@ -68,7 +68,7 @@ static bool does(struct sim_cluster *c, enum sim_client_kind kind)
     while (op.done != NULL)
         sim_cluster_run(c, 10 * MS);
     buf_free(&op.result);
-    return op.outcome == SIM_CLIENT_DONE && (kind == SIM_CLIENT_PUT || op.found);
+    return op.outcome == SIM_CLIENT_DONE && (kind != SIM_CLIENT_GET || op.found);
 }
 
 static struct sim_cluster *filled(unsigned nodes)
@@ -149,6 +149,22 @@ TEST(two_stores_heal_from_the_third_unless_their_logs_cannot_bring_it_up_to_date
         sim_cluster_allow_restart(c, 2);
         CHECK_EQ(salvages_at_end(c, /* errors_pass */ lags), lags ? 0 : 2);
     }
+}
+
+TEST(a_single_node_refuses_only_the_writes_that_need_an_unreadable_row)
+{
+    struct sim_cluster *c = filled(1);
+    uint64_t starts = sim_cluster_counts(c)->starts;
+    replicas_withhold(c, 0, ERR_NOT_FOUND, 1u << ENGINE_CAS);
+    CHECK(!does(c, SIM_CLIENT_CAS));
+    CHECK(does(c, SIM_CLIENT_PUT) && does(c, SIM_CLIENT_GET));
+    CHECK_EQ(sim_cluster_counts(c)->starts, starts);
+    /* a start must not apply the refused write */
+    sim_cluster_crash(c, 0, SIM_CRASH_LOSE, SECOND);
+    replicas_withhold(c, 0, ERR_OK, /* families */ 0);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK(does(c, SIM_CLIENT_CAS));
+    CHECK_EQ(salvages_at_end(c, /* errors_pass */ true), 0);
 }
 
 /* ---- Old files ---- */
