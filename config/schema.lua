@@ -135,7 +135,7 @@ return {
 
   { name = 'storage', type = 'table', doc = 'The write-ahead log and RocksDB.', options = {
     { name = 'segment_bytes', type = 'size', default = '64MiB', min = '1MiB', max = '1GiB',
-      doc = 'The length of a log segment. Segments are filled with zeros once, then recycled.' },
+      doc = 'The length of a log segment; less on a small disk. Segments are filled with zeros once, then recycled.' },
     { name = 'spare_segments', type = 'integer', default = 2, min = 1, max = 64,
       doc = 'Empty segments that are kept ready. A value above 16 counts as 16.' },
     { name = 'memtable_bytes', type = 'size', default = 0, min = 0, max = '4GiB',

@@ -267,9 +267,11 @@ TEST(a_range_has_the_history_of_exactly_its_keys)
     }
 }
 
-TEST(large_values_that_one_entry_replaces_are_kept_in_several_batches)
+enum { COUNT = 24, SIZE = 900 << 10 };
+
+/* Deletes large values in one entry, on a disk with this many free bytes. Returns how many are in the history. */
+static unsigned delete_large_values(uint64_t available, uint64_t *batches)
 {
-    enum { COUNT = 24, SIZE = 900 << 10 };
     struct replica *r = replica_new();
     uint8_t keys[COUNT], *value = must_malloc(SIZE);
     const struct txn_step step = { .kind = TXN_COMMIT, .keeps_history = true };
@@ -283,20 +285,42 @@ TEST(large_values_that_one_entry_replaces_are_kept_in_several_batches)
         end_entry(r);
     }
     uint64_t before = r->stamp - 1, batch = apply_number(r->fixture.store->apply);
+    disk_account_measured(storage_account(r->fixture.store),
+                          &(struct disk_measurement){ .total = available, .available = available });
     for (uint8_t k = 0; k < COUNT; k++)
         add_step(r, step,
                  (struct txn_op){ .key = bytes_from(&keys[k], 1), .write = TXN_WRITE_DELETE });
     end_entry(r);
-    CHECK(apply_number(r->fixture.store->apply) - batch >= 5);
+    *batches = apply_number(r->fixture.store->apply) - batch;
+    unsigned kept = 0;
     struct storage_history *h = storage_history_open(r->fixture.store);
     for (uint8_t k = 0; k < COUNT; k++) {
         struct txn_row row = present_row(r, bytes_from(&keys[k], 1));
-        must(storage_history_at(h, NS, bytes_from(&keys[k], 1), before, &row));
-        CHECK_BYTES(row.value, bytes_from(memset(value, k, SIZE), SIZE));
+        err_t rc = storage_history_at(h, NS, bytes_from(&keys[k], 1), before, &row);
+        kept += rc == ERR_OK;
+        if (rc == ERR_OK)
+            CHECK_BYTES(row.value, bytes_from(memset(value, k, SIZE), SIZE));
+        else
+            CHECK_EQ(rc, ERR_SNAPSHOT_EXPIRED);
     }
     storage_history_close(h);
     free(value);
     replica_free(r);
+    return kept;
+}
+
+TEST(large_values_that_one_entry_replaces_are_kept_in_several_batches)
+{
+    uint64_t batches;
+    CHECK_EQ(delete_large_values(/* available */ 1 << 30, &batches), COUNT);
+    CHECK(batches >= 5);
+}
+
+TEST(a_delete_keeps_only_the_history_that_the_disk_has_room_for)
+{
+    uint64_t batches;
+    unsigned kept = delete_large_values(/* available */ COUNT * SIZE, &batches);
+    CHECK(kept >= COUNT / 3 && kept <= COUNT / 2);
 }
 
 TEST_MAIN()

@@ -7,6 +7,7 @@
 #include "base/codec.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "engine/engine_front.h"
 #include "results.h"
 #include "txn/batch.h"
 
@@ -120,12 +121,24 @@ static void add_replaced(struct replaced_rows *rows, struct bytes key, struct by
     put_bytes(&copy, value);
 }
 
+/* No leader can foresee how much history a delete writes. Reads notice a gap in it, but rows that cannot be flushed and
+ * compacted would keep the disk full for good. */
+static bool has_room_for_history(const struct apply *apply, size_t bytes)
+{
+    enum { ALWAYS_BYTES = 256 << 10 };
+    const struct disk_account *account = ((struct engine_front *)apply->engine)->tables.account;
+    bytes += apply->replaced.bytes;
+    return bytes <= ALWAYS_BYTES || 2 * bytes <= disk_account_room(account, DISK_FOR_APPEND);
+}
+
 /* A small step can replace thousands of large values. So their history may be written ahead, in batches of its own:
  * nobody looks for it until the present rows name it, and an entry that is applied again writes the same. */
 static err_t keep_for_step(void *self, const struct txn_stored *row, const struct txn_row *next,
                            struct err *e)
 {
     struct apply *apply = self;
+    if (!has_room_for_history(apply, row->key.len + row->bytes.len))
+        return ERR_OK;
     buf_clear(&apply->key);
     buf_clear(&apply->value);
     layout_history_key(row->ns, row->key, next->committed, next->ordinal, &apply->key);
