@@ -590,6 +590,21 @@ static struct machine *machine_with_changes_and_no_room(enum sim_fault fault)
     return m;
 }
 
+TEST(changes_may_use_the_disk_down_to_its_reserve)
+{
+    struct machine *m = machine_new(14);
+    uint64_t available, total;
+    region_change_log_keep(m->regions);
+    sim_world_run_for(m->world, 3 * SECOND);
+    CHECK_EQ(env_disk_free(m->env, "/store", &available, &total, NULL), ERR_OK);
+    sim_disk_set_capacity(m->disk, (total - available) * 100 / 91);
+    sim_world_run_for(m->world, 3 * SECOND);
+    uint64_t percent = region_stats(m->regions)->disk_total / 100;
+    CHECK(m->regions->change_log.room_bytes > 3 * percent);
+    CHECK(m->regions->change_log.room_bytes < 5 * percent);
+    machine_free(m);
+}
+
 TEST(changes_are_held_for_a_chain_that_has_not_registered_yet)
 {
     struct machine *m = machine_new(14);

@@ -2,6 +2,8 @@
  * start again. */
 #include "testing/fixture_change.inc"
 
+#include "storage/disk_account.h"
+
 /* Returns how many entries of the first waiting append are already in a batch. */
 static uint32_t entries_in_batch(const struct region_store *rs)
 {
@@ -167,6 +169,42 @@ TEST(log_leader_on_a_full_disk_transfers_its_leadership)
     CHECK(leader(c) != m);
     CHECK_STR(get_now(c, leader(c), "k"), "v");
     sim_disk_set_capacity(m->disk, 0); /* unlimited again */
+    settle(c, 1, STORES_1_TO_3);
+    compare(c, 1);
+    cluster_free(c);
+    buf_free(&body);
+}
+
+/* Lets the compactions of a store claim all of its disk, or end. The memory engine has none of its own. */
+static void claim_disk(struct machine *m, bool claims)
+{
+    sim_world_stall_lane(m->world, ENV_LANE_BULK, claims ? 10 * SECOND : 0);
+    disk_account_compactions(storage_account(m->store), claims ? UINT64_C(1) << 50 : 0,
+                             /* unflushed */ 0, /* is_busy */ claims);
+}
+
+TEST(log_gets_only_small_entries_while_compactions_have_the_room)
+{
+    struct cluster *c = cluster_new(10);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    struct put big;
+    struct buf body = { 0 };
+    put_many(m, 10);
+    settle(c, 1, STORES_1_TO_3);
+    claim_disk(m, true);
+    big_start(m, &big, &body, 40 << 10);
+    CHECK(big.done && big.write.rc == ERR_SERVER_IS_BUSY && big.write.backoff_ms > 0);
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    claim_disk(m, false);
+    settle(c, 1, STORES_1_TO_3);
+
+    claim_disk(f, true);
+    raft_index last = info_of(f, 1).last;
+    put_big(c, m, 40 << 10);
+    run_for(c, 3 * SECOND);
+    CHECK_EQ(info_of(f, 1).last, last);
+    claim_disk(f, false);
+    run_for(c, 10 * SECOND);
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     cluster_free(c);

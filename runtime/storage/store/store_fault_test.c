@@ -867,4 +867,16 @@ TEST(entries_after_a_waiting_snapshot_are_rewritten)
     fixture_free(&fixture);
 }
 
+TEST(a_small_disk_gets_small_segments_and_takes_the_same_entries)
+{
+    struct fixture fixture = fixture_new(1);
+    fixture.config.segment_bytes = 8 << 20;
+    sim_disk_set_capacity(fixture.disk, 200 << 20);
+    CHECK_EQ(fixture_init(&fixture, NULL), ERR_OK);
+    fixture_reopen(&fixture);
+    CHECK_EQ(fixture.store->segment_bytes, 2 << 20);
+    CHECK_EQ(storage_records_max(fixture.store), (8 << 20) - WAL_BLOCK);
+    fixture_free(&fixture);
+}
+
 TEST_MAIN()

@@ -8,12 +8,13 @@
 
 enum { MIB = 1 << 20, LARGE = 64 << 10, DELETE = -1 };
 
-static uint64_t free_bytes; /* what the statvfs() below reports, in place of the system's */
+/* what the statvfs() below reports, in place of the system's */
+static uint64_t free_bytes, total_bytes = UINT64_C(1) << 40;
 
 int statvfs(const char *path, struct statvfs *ret)
 {
     (void)path;
-    *ret = (struct statvfs){ .f_frsize = 1, .f_blocks = UINT64_C(1) << 40, .f_bavail = free_bytes };
+    *ret = (struct statvfs){ .f_frsize = 1, .f_blocks = total_bytes, .f_bavail = free_bytes };
     return 0;
 }
 
@@ -38,7 +39,7 @@ static struct db db_new(void)
 {
     struct db db = { .dir = test_dir(), .family = ENGINE_DEFAULT };
     struct err e = { 0 };
-    free_bytes = UINT64_C(1) << 40;
+    free_bytes = total_bytes = UINT64_C(1) << 40;
     prng_seed(&db.prng, 1);
     CHECK_OK(world_open(&db.world, &e), e);
     db_open(&db);
