@@ -165,9 +165,6 @@ function cluster:view()
       if store.id == region.from then store.outgoing = store.outgoing + 1 end
     end
   end
-  for _, store in ipairs(stores) do -- the names up to version 0.1, which policies may still use
-    store.heard_ms, store.coming, store.going = store.last_heartbeat_ms, store.incoming, store.outgoing
-  end
   return {
     now = self.now, session_ms = self.now - self.session_began, decision_id = u64(self.plans), cluster_version = self.cluster_version,
     store_count = #stores, region_count = #regions,

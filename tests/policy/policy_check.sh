@@ -78,13 +78,27 @@ find "$own" -name '*.lua' -exec sed -i '$a -- changed' {} +
 run 0 "$flotilla" policy check "$own"
 [[ $out != *'do not replace'* ]] || failed "a shipped file lacks its mark (lua/README.md): $out"
 
+case_of 'names that only stored policies may use'
+for use in 'view:stores()[1].heard_ms' 'view:regions { unwell = true }' 'round:rests { id = 1 }' "require 'lib.border'"; do
+    rm -r "$own" && mkdir -p "$own/passes"
+    echo "return { after = 'splits', run = function(round) local view = round.view; local _ = $use end }" >"$own/passes/old.lua"
+    run 1 "$flotilla" policy check "$own"
+    errs 'old name'
+done
+
 if has_release 0.4; then
     case_of "each file of a release, among today's others"
+    outdated='^(0.[12]/(placement|repair|lib/answer)|0.[123]/lib/round).lua' # these load only where they are stored
     for release in 0.1 0.2 0.3 0.4; do
         commit=$(commit_of $release)
         for file in $(git diff --name-only --diff-filter=M --relative=lua "$commit" -- lua ':!lua/types' ':!lua/redis' ':!*.md'); do
             rm -r "$own" && mkdir -p "$own/$(dirname "$file")"
             { git show "$commit:lua/$file" && echo '-- changed'; } >"$own/$file"
+            if [[ $release/$file =~ $outdated ]]; then
+                run 1 "$flotilla" policy check "$own"
+                [[ $(<"$tmp/err") =~ 'early release'|'old name' ]] || failed "$file of $release: $(<"$tmp/err")"
+                continue
+            fi
             run 0 "$flotilla" policy check "$own"
             [[ $file == lib/args.lua && $release == 0.[12] ]] || says "differ from them: $file"
             [[ $out != *warning:* ]] || failed "$out"
@@ -111,7 +125,7 @@ if has_release 0.4; then
     done
 
     case_of 'the advice for a full copy'
-    for release in 0.1 0.2 0.3; do
+    for release in 0.2 0.3; do
         rm -r "$own" && mkdir "$own" && git archive "$(commit_of $release)":lua | tar -x -C "$own"
         run 0 "$flotilla" policy check "$own"
         [[ $out != *'so delete them'* ]] || failed "$out"

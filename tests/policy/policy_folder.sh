@@ -137,6 +137,12 @@ for release in 0.1 0.2; do
         continue
     fi
     rm -r "$own" && mkdir "$own" && git archive "$(commit_of $release)":lua | tar -x -C "$own"
+    if [ $release = 0.1 ]; then # a check refuses its names, and a node runs them
+        run 1 "$f" policy check "$own" && errs 'is an old name'
+        run 0 "$f" policy reload
+        run 0 "$f" status
+        continue
+    fi
     agree 0
     run 0 "$f" status
     for file in "$own"/*.lua "$own"/lib/*.lua; do run 0 "$f" policy check "$file"; done

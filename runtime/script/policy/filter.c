@@ -1,5 +1,6 @@
 #include "filter.h"
 
+#include "flaws.h"
 #include "sandbox/limit.h"
 #include "pd/check_proposal.h"
 #include "pd/machines.h"
@@ -201,7 +202,7 @@ static const char *const option_names[] = {
     "store", "on", "hot", "larger", "smaller", "moving", "quorum", "silent", "crowded", "unhealthy",
     "lost", "sampled", "limit", "mixed", "misplaced", "misled", "start_key", "end_key",
     "per_urgency", "more_keys", "shared", "fraction",
-    /* the names of `unhealthy` and `sampled` up to version 0.1 */
+    /* the names of `unhealthy` and `sampled` in stored policies of release 0.1 */
     "unwell", "drawn"
 };
 
@@ -211,6 +212,8 @@ static const char *name_or_alias(lua_State *L, const char *name, const char *ali
     lua_getfield(L, 2, alias);
     bool is_alias = !lua_isnil(L, -1);
     lua_pop(L, 1);
+    if (is_alias)
+        script_flaws_note_old_name(L, alias, name);
     return is_alias ? alias : name;
 }
 

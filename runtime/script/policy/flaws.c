@@ -78,6 +78,36 @@ static int find_dropped_result(lua_State *L)
     return 0;
 }
 
+/* ---- What only stored policies may use ---- */
+
+void script_flaws_note_old_name(lua_State *L, const char *old, const char *name)
+{
+    int top = lua_gettop(L);
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.old_name");
+    if (lua_isnil(L, -1)) {
+        luaL_where(L, 1);
+        lua_pushfstring(L, "%s\"%s\" is an old name: write %s", lua_tostring(L, -1), old, name);
+        lua_setfield(L, LUA_REGISTRYINDEX, "script.old_name");
+    }
+    lua_settop(L, top);
+}
+
+/* Takes the note of lua/migrate/policy.lua, if that was loaded, or else the note of an old name. */
+static int find_outdated(lua_State *L)
+{
+    struct script_bundle *b = lua_touserdata(L, 1);
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.modules");
+    script_sources_push_shipped(b->sources, L, "migrate.policy");
+    lua_rawget(L, -2);
+    if (lua_istable(L, -1))
+        lua_getfield(L, -1, "flaw");
+    if (!lua_isstring(L, -1))
+        lua_getfield(L, LUA_REGISTRYINDEX, "script.old_name");
+    if (lua_isstring(L, -1))
+        err_set(&b->flaw, ERR_SCRIPT, "%s", lua_tostring(L, -1));
+    return 0;
+}
+
 /* ---- lua/lib/flaws.lua ---- */
 
 /* text_of(file) */
@@ -112,6 +142,8 @@ void script_flaws_find(struct script_bundle *b, const struct script_stop *stop)
     find_dropped(b);
     if (b->flaw.code == ERR_OK && b->rules_digest != 0)
         (void)!script_state_run(b->state, stop, ask_scripts, b, &(struct err){ 0 });
+    if (b->flaw.code == ERR_OK)
+        (void)!script_state_run(b->state, stop, find_outdated, b, &(struct err){ 0 });
     if (b->printed != NULL)
         b->printed->len = printed_len;
 }

@@ -12,9 +12,12 @@
 
 #include "script/stop.h"
 
+struct lua_State;
 struct script_bundle;
 struct script_host;
 
+/* Notes that the calling script has used a name of release 0.1. That is a flaw if the dry run sees it. */
+void script_flaws_note_old_name(struct lua_State *L, const char *old, const char *name);
 /* Sets b->flaw to the first flaw of a bundle that has passed its dry run. */
 void script_flaws_find(struct script_bundle *b, const struct script_stop *stop);
 /* Returns the first flaw of the active scripts; "": they have none. */

@@ -8,6 +8,7 @@
 #include "sandbox/marshal.h"
 #include "sandbox/u64.h"
 #include "filter.h"
+#include "flaws.h"
 
 static const char VIEW[] = "script.view", STORE[] = "script.store", REGION[] = "script.region";
 
@@ -336,6 +337,19 @@ static void push_expected(lua_State *L, struct view *view, size_t index)
     lua_setfield(L, -2, "write_bytes_per_s");
 }
 
+/* Pushes the field whose name in release 0.1 is at stack index 2. The store is at index 1. */
+static void push_by_old_name(lua_State *L, struct view *view, size_t index)
+{
+    (void)view;
+    (void)index;
+    const char *old = lua_tostring(L, 2);
+    const char *name = strcmp(old, "coming") == 0  ? "incoming"
+                       : strcmp(old, "going") == 0 ? "outgoing"
+                                                   : "last_heartbeat_ms";
+    script_flaws_note_old_name(L, old, name);
+    lua_getfield(L, 1, name);
+}
+
 #define AT(member) offsetof(struct pd_store_view, member), NULL
 static const struct field store_fields[] = {
     { "id", ID, AT(id) },
@@ -363,10 +377,10 @@ static const struct field store_fields[] = {
     { "without_leases", BOOLEAN, AT(without_leases) },
     { "uncertainty_ms", COUNT, AT(uncertainty_ms) },
     { "expected", COMPUTED, 0, push_expected },
-    /* aliases: names of these fields up to version 0.1 */
-    { "heard_ms", COUNT, AT(heartbeat_age_ms) },
-    { "coming", COUNT32, AT(incoming) },
-    { "going", COUNT32, AT(outgoing) },
+    /* for stored policies */
+    { "heard_ms", COMPUTED, 0, push_by_old_name },
+    { "coming", COMPUTED, 0, push_by_old_name },
+    { "going", COMPUTED, 0, push_by_old_name },
 };
 #undef AT
 
