@@ -34,7 +34,7 @@ from disk_rows import REQUEST_SECONDS, RedisRows, Rows, batch_length
 from stores import Process
 from waiting import LONG_PATIENCE_SECONDS, PATIENCE_SECONDS, PROGRAM, Failure, require
 
-VISIT_SECONDS, OUTAGE_SECONDS, EXPIRY_SECONDS = 6, 15, 40
+VISIT_SECONDS, OUTAGE_SECONDS, EXPIRY_SECONDS = 6, 15, 60
 T = TypeVar("T")
 
 
@@ -47,7 +47,7 @@ class Seed:
         self.nodes = new_nodes(folder, draw)
         self.endpoint = ",".join(node.address for node in self.nodes)
         self.backup: Process | None = None
-        self.drops = 0
+        self.drops = self.rows_at_expiry = 0
         self.longest: dict[str, float] = {}  # waits, by what they were for
 
     def say(self, step: str) -> None:
@@ -140,6 +140,8 @@ class Seed:
 
         def put() -> None:
             rows.put(expiry if time.time() < expiry - 5 else math.inf)
+            if time.time() < expiry:
+                self.rows_at_expiry = len(rows.stored)
 
         def refusal() -> flotilla.Error | None:
             try:
@@ -206,7 +208,8 @@ class Seed:
 
     def free(self, plan: Round) -> int:
         """Returns the bytes that were freed."""
-        before = len(self.rows.stored)
+        # A slow fill has already used some of the space of its expired rows.
+        before = self.rows_at_expiry if plan.frees == "expiry" else len(self.rows.stored)
         if plan.frees in ("expiry", "drop"):
             self.expire() if plan.frees == "expiry" else self.drop()
             if plan.when == "freeing":
@@ -214,7 +217,7 @@ class Seed:
         else:
             self.delete(plan)
         keys_stay = self.draw.mode in ("txn", "eventual") and plan.frees != "drop"
-        freed = (before - len(self.rows.stored)) * (
+        freed = max(0, before - len(self.rows.stored)) * (
             self.draw.value_bytes if keys_stay else self.rows.row_bytes)
         self.say(f"{plan.frees}: {freed // MIB} MiB are freed")
         return freed
