@@ -190,7 +190,8 @@ local private_words = {
 -- it.
 local exceptions = {
   ['gue' .. 'st'] = { '^bench/peers/' },
-  ['led' .. 'ger'] = { '^examples/apps/', '^docs/%a+/procedures%.md$', '^tests/CMakeLists%.txt$' },
+  ['led' .. 'ger'] = { '^examples/apps/', '^docs/%a+/procedures%.md$', '^tests/CMakeLists%.txt$', '^tests/lib/rows%-lib' },
+  ['do' .. 'or'] = { '^tests/lib/rows%-lib' },
   ['wi' .. 'sh'] = { '^proto/', '^docs/reference/wire', '^CHANGELOG' },
   ['boo' .. 'ts'] = { '^proto/', '^docs/reference/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$',
     '%.pb%.go$' },

@@ -21,6 +21,7 @@ struct lua_app {
     uint32_t version; /* of the cluster */
     struct buf result, log, warnings;
     bool is_redis;
+    bool is_old;         /* its revisions are stored as before release 0.5: without settings */
     struct value trace;  /* of the last call */
     struct value *files; /* of the revision in force, as a cluster stores them */
 };
@@ -190,7 +191,7 @@ static int l_load(lua_State *L)
                                         .is_first = self->files == NULL,
                                         .cluster_version = self->version };
     bool has_files = lua_objlen(L, 2) > 0;
-    err_t rc = has_files
+    err_t rc = has_files && !self->is_old
                    ? script_app_settings_store(list, &change, &self->limits, /* kept */ NULL, &e)
                    : ERR_OK;
     if (rc == ERR_OK && has_files)
@@ -241,16 +242,22 @@ int app_new(lua_State *L)
     uint32_t version = (uint32_t)luaL_optinteger(L, 3, INT32_MAX);
     bool is_redis = lua_toboolean(L, 2), has_parts = version >= 5;
     uint32_t block_rows = (uint32_t)luaL_optinteger(L, 4, 0);
-    bool is_disk_full = lua_toboolean(L, 5);
+    bool is_disk_full = lua_toboolean(L, 5), has_small_calls = lua_toboolean(L, 6);
+    bool is_old = lua_toboolean(L, 7);
     struct config *config = lua_newuserdata(L, sizeof *config);
     config_defaults(config);
     struct script_app_limits limits = { .instructions = config->procedures.instructions,
                                         .memory_bytes = config->procedures.memory_bytes,
                                         .redis = script_app_redis_budget(config->memory_bytes) };
+    if (has_small_calls) { /* Redis commands then write no more than procedures */
+        limits.redis.size.writes = 0;
+        limits.redis.size.write_bytes = 0;
+    }
     struct lua_app *self = lua_newuserdata(L, sizeof *self);
     *self = (struct lua_app){ .draft = txn_draft_new((struct txn_source){ 0 }),
                               .limits = limits,
                               .is_redis = is_redis,
+                              .is_old = is_old,
                               .call = { .store = seed,
                                         .max = { config->procedures.rows, config->procedures.writes,
                                                  limits.memory_bytes / 2,

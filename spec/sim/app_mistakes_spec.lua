@@ -11,8 +11,8 @@ end
 
 local function app_of(body, settings) return sim.app(files_of(body, settings)) end
 
--- This cluster version stores no settings, so the app is like one that an earlier release has saved.
-local function old_app(body, mode) return sim.app(files_of(body), { cluster_version = 4, mode = mode }) end
+-- An app that an early release has saved, without settings.
+local function old_app(body, mode) return sim.app(files_of(body), { is_old = true, mode = mode }) end
 
 -- assert.error_matches() would drop the file and line.
 local function fails(action, pattern) assert.matches(pattern, tostring(select(2, pcall(action)))) end
@@ -126,7 +126,7 @@ describe('exact_numbers', function()
         local s, t, o = 'text', { n = 3 }, setmetatable({}, { __concat = function(a, b) return type(a) .. type(b) end })
         return function(_, x) return ]] .. expression(1 + i % 3) .. ' end'
     end
-    local unset = sim.app(files, { cluster_version = 4 })
+    local unset = sim.app(files, { is_old = true })
     files['app.settings.lua'] = OFF
     local plain = sim.app(files)
     files['app.settings.lua'] = SETTINGS
@@ -225,7 +225,7 @@ describe('tonumber()', function()
   it('rounds if exact_numbers is false, in a reader of an old app, and in the scripts of Redis', function()
     assert.is_true(app_of('return tonumber(x) == 2 ^ 53', OFF):call('p', BIG))
     local reader = 'return { read_only = true, run = function(_, x) return tonumber(x) == 2 ^ 53 end }'
-    assert.is_true(sim.app({ ['procedures/p.lua'] = reader }, { cluster_version = 4 }):call('p', BIG))
+    assert.is_true(sim.app({ ['procedures/p.lua'] = reader }, { is_old = true }):call('p', BIG))
     fails(function() sim.app { ['procedures/p.lua'] = reader }:call('p', BIG) end, 'would round')
     local redis = sim.app(files_of '', { mode = 'redis' })
     assert.equal(':1\r\n', (redis:call('.redis', nil, { 'EVAL', 'return tonumber(ARGV[1]) == 2 ^ 53', '0', BIG })))

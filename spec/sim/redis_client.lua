@@ -53,6 +53,11 @@ end
 
 function client:exec(watched, ...) return self:exec_list(watched, { ... }) end
 
+-- Stores rows as they are, such as those that an earlier release has written.
+function client:put_rows(rows)
+  for row, value in pairs(rows) do self.app:put(row, value) end
+end
+
 -- Lets the timers work, and counts the rows that are left.
 function client:rows(seconds)
   self.app:run(seconds or 1)

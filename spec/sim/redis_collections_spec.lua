@@ -56,7 +56,7 @@ describe('a set', function()
   end)
 
   it('pops more than a call can write, and keeps its expiry', function()
-    r = connect { cluster_version = 4 } -- whose limits are reached sooner
+    r = connect { has_small_calls = true }
     fill('SADD', 's', 9000)
     r('EXPIRE', 's', 100)
     local popped = r('SPOP', 's', 6000)
@@ -111,20 +111,20 @@ describe('a sorted set', function()
   end)
 
   it('loses a range that is too large for a call at one moment', function()
-    r = connect { cluster_version = 4 }
+    r = connect { has_small_calls = true }
     fill('ZADD', 'z', 9000)
     local reply, command = r:step { 'ZREMRANGEBYSCORE', 'z', 1, 6000 }
     assert.same({ nil, 9000 }, { reply, r('ZCARD', 'z') })
     assert.equal(6000, r:finish(command))
     assert.same({ 'm6001' }, r('ZRANGE', 'z', 0, 0))
-    assert.equal(1 + 2 * 3000, r:rows(90))
+    assert.equal(2 + 2 * 3000, r:rows(90)) -- with its head, and the root of its tree
   end)
 end)
 
 describe('a change with more bytes than a call can write', function()
   for _, letter in ipairs { 'S', 'Z' } do
     it('is made by ' .. letter .. 'ADD and ' .. letter .. 'REM', function()
-      r = connect { cluster_version = 4 }
+      r = connect { has_small_calls = true }
       local add, remove = { letter .. 'ADD', 'k' }, { letter .. 'REM', 'k', 'absent' }
       for i = 1, 1700 do
         local member = i % 1600 .. ('x'):rep(300)

@@ -35,7 +35,7 @@ it('deletes as many strings that look like heads as others', function()
 end)
 
 it('misses no member in a scan of a set that a large SADD stores anew', function()
-  r = connect { cluster_version = 4 }
+  r = connect { has_small_calls = true }
   with_numbers({ 'SADD', 's' }, 1, 300)
   local reply, seen = r('SSCAN', 's', '0'), {}
   assert.equal(6700, with_numbers({ 'SADD', 's' }, 7000, 1))

@@ -97,7 +97,7 @@ end)
 
 describe('a write that is too large for one call', function()
   local large = ('0123456789'):rep(300000)
-  before_each(function() r = connect { cluster_version = 4 } end) -- whose limits are reached sooner
+  before_each(function() r = connect { has_small_calls = true } end)
 
   -- The first call finds out that the command is too large, and writes nothing.
   local function begin(command) return select(2, r:step(select(2, r:step(command)))) end
@@ -233,7 +233,7 @@ describe('a list', function()
   end)
 
   it('loses more elements at once than a call can write', function()
-    r = connect { cluster_version = 4 }
+    r = connect { has_small_calls = true }
     fill('l', 13000)
     r('LREM', 'l', 1, '11000')
     r('LTRIM', 'l', -3, -2)

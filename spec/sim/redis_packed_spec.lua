@@ -3,6 +3,14 @@ local connect = dofile 'spec/sim/redis_client.lua'
 
 local COUNT_MAX = 32
 
+-- What releases before 0.5 wrote for fill(ADD, 1, 3). Such rows must stay readable: never change them.
+local OLD = 'k\0\0' .. '019b76daa7000000000000001:'
+local OLD_ROWS = {
+  hash = { ['k\0\0'] = '\255h019b76daa7000000000000001 0 3 ', [OLD .. 'm1'] = '1', [OLD .. 'm2'] = '2', [OLD .. 'm3'] = '3' },
+  set = { ['k\0\0'] = '\255e019b76daa7000000000000001 0 3 ', [OLD .. 'mm1'] = '1', [OLD .. 'mm2'] = '2', [OLD .. 'mm3'] = '3',
+    [OLD .. 's000000001'] = 'm1', [OLD .. 's000000002'] = 'm2', [OLD .. 's000000003'] = 'm3' },
+}
+
 local r
 before_each(function() r = connect() end)
 
@@ -62,13 +70,8 @@ for _, kind in ipairs {
       assert.same({ 1, 0, {} }, { r:rows(), r:rows(10), r.app:timers() })
     end)
 
-    it('has rows before cluster version 5, which work afterwards', function()
-      r = connect { cluster_version = 4 }
-      fill(kind.add, 1, 3)
-      assert.equal(1 + 3 * kind.rows, r:rows())
-      local old = r.app:keys()
-      r = connect()
-      for row, value in pairs(old) do r.app:put(row, value) end
+    it('keeps the rows that an early release has given it', function()
+      r:put_rows(OLD_ROWS[kind.name])
       assert.equal(1, fill(kind.add, 3, 4))
       assert.same({ 1 + 4 * kind.rows, { 'm1', 'm2', 'm3', 'm4' } }, { r:rows(), r(kind.list, 'k') })
     end)

@@ -73,9 +73,19 @@ end
 -- Returns a connection to the same rows in a cluster with other options.
 local function moved(r, options)
   local other = connect(options)
-  for row, value in pairs(r.app:keys()) do other.app:put(row, value) end
+  other:put_rows(r.app:keys())
   other.app:run(r.app:now() + 1) -- or generations could repeat
   return other
+end
+
+-- Gives a set the rows that releases before 0.5 wrote: no tree, and only the two ends in the head. OLD_ROWS checks that.
+local function make_old(r, key)
+  local row = key .. '\0\0'
+  local start, generation, extra = (r.app:get(row) or ''):match '^(.z(%x+) %d+ %S+ )(.*)'
+  if not start or extra:byte() ~= 255 then return end
+  local last_at = 7 + number(extra, 5, 2)
+  r.app:put(row, start .. extra:sub(5, last_at - 1) .. extra:sub(last_at + 2, last_at + 1 + number(extra, last_at, 2)))
+  for node in pairs(r.app:keys(row .. generation .. ':t')) do r.app:delete(node) end
 end
 
 -- Gives the members m1, m2 ... the scores 1, 2 ...
@@ -214,7 +224,7 @@ it('a sorted set agrees with a sorted list, and its tree with its rows', functio
     local block_rows, is_old = ({ 2, 3, 4, 8, 20 })[random(5)], round % 3 == 0
     local set = { scores = {}, score = SCORES[round % 2 == 0 and 1 or random(2, #SCORES)], member = MEMBERS[round % #MEMBERS + 1],
       size = is_old and 900 or random(20, 400), step = 1 }
-    local r = connect { block_rows = block_rows, cluster_version = is_old and 4 or 5 }
+    local r = connect { block_rows = block_rows }
     local function send(...)
       if random(3) > 1 then return r(...) end
       local command = { ... }
@@ -224,7 +234,8 @@ it('a sorted set agrees with a sorted list, and its tree with its rows', functio
     for step = 1, 240 do
       set.grows = step % 120 < 90
       if is_old and step == 60 then
-        assert.equal(0, (check_tree(r, 'z')))
+        r.app:run(5) -- timers are not moved
+        make_old(r, 'z')
         r = moved(r, { block_rows = block_rows })
       end
       if random(4) > 1 then change(send, set) end
@@ -309,22 +320,41 @@ end)
 
 -- ---- Sets from before cluster version 5 ----
 
+-- What they wrote for ZADD z 1 a -2.5 b 3 c, with G for the generation. Such rows must stay readable: never change them.
+local A, B, C = '\191\240\0\0\0\0\0\0', '?\251\255\255\255\255\255\255', '\192\8\0\0\0\0\0\0'
+local OLD_ROWS = {
+  ['z\0\0'] = '\255zG 0 3 \0\9' .. B .. 'b' .. C .. 'c',
+  ['z\0\0G:ma'] = A, ['z\0\0G:s' .. A .. 'a'] = '',
+  ['z\0\0G:mb'] = B, ['z\0\0G:s' .. B .. 'b'] = '',
+  ['z\0\0G:mc'] = C, ['z\0\0G:s' .. C .. 'c'] = '',
+}
+
+it('make_old() gives the rows of an early release', function()
+  local r, rows = connect { block_rows = 2 }, {}
+  r('ZADD', 'z', 1, 'a', -2.5, 'b', 3, 'c')
+  assert(check_tree(r, 'z') > 0)
+  make_old(r, 'z')
+  local generation = r.app:get('z\0\0'):match '^.z(%x+)'
+  for row, value in pairs(r.app:keys()) do rows[row:gsub(generation, 'G')] = value:gsub(generation, 'G') end
+  assert.same(OLD_ROWS, rows)
+end)
+
 describe('an old sorted set', function()
   local old, r
   setup(function()
-    old = connect { cluster_version = 4, block_rows = 16 }
+    old = connect { block_rows = 16 }
     fill(old, 'z', 1, 3000)
+    make_old(old, 'z')
   end)
   before_each(function() r = moved(old, { block_rows = 16 }) end)
 
   local function is_cut(key) return (select(2, check_tree(r, key)) or math.huge) <= 16 end
 
   it('stays as it is until the upgrade is finalized', function()
-    assert.same({ 1499, 1 }, { old('ZRANK', 'z', 'm1500'), old('COPY', 'z', 'y') })
-    assert.same({ 3000, 2 + 4 * 3000 }, { old('ZUNIONSTORE', 'y', 1, 'z'), old:rows(90) })
-    assert.same({ 0, 0 }, { old.app:get('z\0\0'):match '^%S+ %S+ %S+ (.)':byte(), old.app:get('y\0\0'):match '^%S+ %S+ %S+ (.)':byte() })
-    old('DEL', 'y')
-    old.app:run(90)
+    r = moved(old, { cluster_version = 4, block_rows = 16 })
+    assert.same({ 1499, 1 }, { r('ZRANK', 'z', 'm1500'), r('COPY', 'z', 'y') })
+    assert.same({ 3000, 2 + 4 * 3000 }, { r('ZUNIONSTORE', 'y', 1, 'z'), r:rows(90) })
+    assert.same({ 0, 0 }, { r.app:get('z\0\0'):match '^%S+ %S+ %S+ (.)':byte(), r.app:get('y\0\0'):match '^%S+ %S+ %S+ (.)':byte() })
   end)
 
   it('is converted in the background if it is only read, which WATCH does not notice', function()
@@ -374,12 +404,13 @@ describe('an old sorted set', function()
   end)
 
   it('is copied in steps while it is converted', function()
-    local large = connect { cluster_version = 4, block_rows = 16 }
+    local large = connect { block_rows = 16 }
     fill(large, 'z', 1, 7000)
+    make_old(large, 'z')
     r = moved(large, { block_rows = 16 })
     r('ZRANK', 'z', 'm1')
     r.app:run(0.02)
-    r = moved(r, { cluster_version = 4, block_rows = 16 }) -- whose steps are smaller
+    r = moved(r, { has_small_calls = true, block_rows = 16 })
     local reply, command = nil, { 'COPY', 'z', 'y' }
     while not reply do
       reply, command = r:step(command)

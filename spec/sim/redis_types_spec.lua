@@ -71,11 +71,12 @@ describe('a bitmap', function()
     assert(r('PTTL', 'a') > 0)
   end)
 
-  it('has no notes before cluster version 5, and is read in steps that begin anew after a change', function()
-    r = connect { cluster_version = 4 }
-    fill('b', 200)
-    r('SETBIT', 'b', LAST_BIT, 1)
-    assert.matches('^\255s%x+ 0 536870912 $', r.app:keys()['b\0\0'])
+  it('without notes is read in steps that begin anew after a change', function()
+    -- What releases before 0.5 wrote for fill('b', 200) and the last bit. Such rows must stay readable: never change them.
+    local generation, chunk = '019b76daa7000000000000001', ('\0'):rep(CHUNK - 1) .. '\1'
+    local rows = { ['b\0\0'] = '\255s' .. generation .. ' 0 536870912 ', ['b\0\0' .. generation .. ':07ff'] = chunk }
+    for number = 0, 199 do rows['b\0\0' .. ('%s:%04x'):format(generation, number)] = chunk end
+    r:put_rows(rows)
     assert.same({ 201, LAST_BIT }, { r('BITCOUNT', 'b'), r('BITPOS', 'b', 1, 200 * CHUNK) })
 
     local reply, command = r:step { 'BITCOUNT', 'b' }
@@ -96,7 +97,7 @@ describe('a bitmap', function()
     local length, bytes = with_written('BITOP', 'OR', 'copy', 'sparse', 'absent')
     assert(length == 2 ^ 29 and bytes < 2 * CHUNK, bytes)
 
-    r = connect { cluster_version = 4 }
+    r = connect { has_small_calls = true }
     r('SETBIT', 'b', 8 * 20 * CHUNK - 1, 1)
     assert.same({ 20 * CHUNK, 8 * 20 * CHUNK - 1 }, { r('BITOP', 'NOT', 'b', 'b'), r('BITCOUNT', 'b') })
   end)

@@ -1,29 +1,19 @@
 #!/usr/bin/env bash
 # Tests the upgrade from the first release, here called the released version:
-#   - This version opens stored data of the released one. For stores that were killed, see gate-upgrade-killed.sh.
 #   - The nodes of a running cluster get the new program one by one, in any order. Until the upgrade is finalized, they
 #     can go back to the released program. Clients see no error and no long pause.
 #   - After the upgrade the nodes are restarted one by one. Again clients see no error and no long pause.
 #   - At the end the replicas are equal, and no node has logged an error.
+# For stores that were killed, see gate-upgrade-killed.sh.
 #
 #   tests/upgrade/gate-upgrade.sh [RELEASED_PROGRAM]      default: builds release 0.1 from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
-# FLOTILLA_SHARED (../shared): its folder `released` has data of released versions. With FLOTILLA_STRICT=1 it must be there.
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
 
-check=${FLOTILLA_SHARED:-$root/../shared}/released/check.sh
-if [ -f "$check" ]; then
-    bash "$check" "$current" || die 'this version does not read the data of a released one'
-elif [ "${FLOTILLA_STRICT:-}" = 1 ]; then
-    die "there is no $check, which FLOTILLA_STRICT=1 requires: set FLOTILLA_SHARED to the folder with released/"
-else
-    echo "SKIP: there is no $check, so the data of released versions is not opened"
-fi
-
-[ -n "$released" ] || build_released
+[ -n "$released" ] || build_released 0.1
 
 # The rolling upgrade, with a client that must see neither an error nor a long pause.
 drain_first=true
