@@ -33,6 +33,7 @@ struct pd_config {
     /* the stores of the config file, known before their first heartbeat; copied */
     const struct pd_store *stores;
     size_t store_count;
+    uint32_t min_version;           /* of this store, at which a new cluster begins (version.h) */
     struct pd_repair_config repair; /* for the built-in policy and for the checks */
     /* Moves a split key to a near key where the region may be split, so that rows that are written together stay in one
      * region. NULL: a region may be split at any key. */

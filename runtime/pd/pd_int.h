@@ -48,8 +48,8 @@ struct pd_save {
 
 /* Versions of the cluster (version.h). */
 struct pd_versions {
-    uint32_t saved;   /* in force: its row is durable */
-    uint32_t writing; /* the version that the write under way saves */
+    uint32_t saved;   /* in force: the floor, or a later one whose row is durable */
+    uint32_t writing; /* that of the row, once the write under way has ended; 0: there is no row */
     /* the lowest min_version of all stores, which the next write saves; at least `saved` */
     uint32_t next;
     uint32_t required; /* the min_version that pd_finalize() has requested in this session */

@@ -65,9 +65,8 @@ void node_pd_service_wake_all(struct node *n)
 
 void node_pd_service_put_join(struct node *n, uint64_t store, struct buf *out)
 {
-    /* The new store gets this store's min_version (pd/version.h). The cluster's version would be wrong here: in a new
-     * cluster it is PD_VERSION_FIRST until every store has started. A store with so low a min_version would keep the
-     * cluster at that version, because the cluster's version is the lowest min_version of all stores. */
+    /* The new store gets this store's min_version (pd/version.h), which is ahead of the cluster's version while an
+     * upgrade is being finalized. */
     PB_ENCODE(out, PB(JoinResponse, .store_id = store,
                       .cluster_id = to_pb(bytes_from(n->cluster_id, sizeof n->cluster_id)),
                       .version = node_pd_client_min_version(n->pd_client)));
@@ -152,6 +151,7 @@ void node_pd_service_open(struct node *n)
         .interval_ms = c->policy.interval_ms,
         .stores = known,
         .store_count = count,
+        .min_version = storage_ident(n->store)->min_version,
         .repair = node_pd_repair_config(c),
         .align_split = align_split,
         .removed_stores = add_removed_stores,

@@ -13,11 +13,6 @@ static bool limits_version(const struct pd_store_status *s)
     return !s->store.gateway && s->store.desired_state != PD_STORE_REMOVED;
 }
 
-static void assume_batched(void *pd, const struct storage_namespace *ns)
-{
-    pd_batched_add(pd, ns->id);
-}
-
 void pd_version_update(struct pd *pd)
 {
     uint32_t lowest = UINT32_MAX;
@@ -26,13 +21,8 @@ void pd_version_update(struct pd *pd)
         if (limits_version(s) && s->min_version < lowest)
             lowest = s->min_version; /* 0 before its first heartbeat: the version cannot grow */
     }
-    if (lowest == UINT32_MAX || lowest <= pd->version.next)
-        return;
-    /* Earlier stores have not reported their batches. A new cluster leaves the first version without being told to. */
-    bool is_upgrade = pd->version.next > PD_VERSION_FIRST || pd->version.required != 0;
-    if (is_upgrade && pd->version.next < PD_VERSION_TENANTS && pd->system.each_namespace != NULL)
-        pd->system.each_namespace(pd->system.self, assume_batched, pd);
-    pd->version.next = lowest;
+    if (lowest != UINT32_MAX && lowest > pd->version.next)
+        pd->version.next = lowest;
 }
 
 err_t pd_version_admit(const struct pd *pd, uint64_t store, uint32_t version, struct err *e)
@@ -56,14 +46,16 @@ uint32_t pd_version_to_require(const struct pd *pd, uint64_t store)
 
 /* ---- The record ----------------------------------------------------------------------------- */
 
-static void set_version(struct pd *pd, uint32_t version)
+/* `row`: the version that the row has; 0: there is none. The session's first write raises one below the floor. */
+static void set_version(struct pd *pd, uint32_t row)
 {
-    pd->version = (struct pd_versions){ .saved = version, .writing = version, .next = version };
+    uint32_t version = row > PD_VERSION_FLOOR ? row : PD_VERSION_FLOOR;
+    pd->version = (struct pd_versions){ .saved = version, .writing = row, .next = version };
 }
 
 static void begin_version(struct pd *pd)
 {
-    set_version(pd, PD_VERSION_FIRST);
+    set_version(pd, /* row */ 0);
 }
 
 static err_t load_version(struct pd *pd, uint64_t id, struct bytes row, struct err *e)
@@ -73,15 +65,31 @@ static err_t load_version(struct pd *pd, uint64_t id, struct bytes row, struct e
     err_t rc =
         m != NULL ? ERR_OK : err_set(e, ERR_CORRUPTION, "the version of the cluster is malformed");
     (void)id;
-    if (m != NULL && m->version != 0)
+    if (m != NULL)
         set_version(pd, m->version);
     arena_free(&arena);
     return rc;
 }
 
+static void assume_batched(void *pd, const struct storage_namespace *ns)
+{
+    pd_batched_add(pd, ns->id);
+}
+
+/* Below the floor, stores did not report their batches, so any namespaces may share one. The first release wrote no
+ * version either: only the lack of stores tells a new cluster from it. */
+static void version_loaded(struct pd *pd)
+{
+    bool is_new = pd->version.writing == 0 && pd->stores.count == 0;
+    if (is_new && pd->config.min_version > pd->version.next)
+        pd->version.next = pd->config.min_version;
+    if (!is_new && pd->version.writing < PD_VERSION_FLOOR && pd->system.each_namespace != NULL)
+        pd->system.each_namespace(pd->system.self, assume_batched, pd);
+}
+
 static bool version_is_unsaved(const struct pd *pd)
 {
-    return pd->version.next != pd->version.saved;
+    return pd->version.next != pd->version.writing;
 }
 
 static void save_version(struct pd *pd, struct pd_rows *rows)
@@ -100,6 +108,7 @@ const struct pd_record pd_version_record = {
     .row = "!pd|version",
     .begin = begin_version,
     .load = load_version,
+    .loaded = version_loaded,
     .is_unsaved = version_is_unsaved,
     .save = save_version,
     .saved = version_saved,

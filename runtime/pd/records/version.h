@@ -8,7 +8,7 @@
  *     each store can go back to the old version                      programs of the old version are refused
  *
  * So the stores use no new log entries, rows or messages while one of them can still go back to the old version. A new
- * cluster has the newest version as soon as all its stores have sent a heartbeat. */
+ * cluster begins at the min_version of its first PD leader: that store talks to no store with an older program. */
 #pragma once
 
 #include <stdbool.h>
@@ -20,6 +20,7 @@ struct pd;
 
 /* The versions that features need. The numbers are stored and sent. */
 enum {
+    PD_VERSION_FLOOR = 7, /* a PD leader has at least this version, whatever its rows say */
     PD_VERSION_FIRST = 1, /* version 0.1.0 up to commit c9a489a */
     /* Merges of regions: stores with version 1 can mistake a finished merge for a failed one, and lose writes. */
     PD_VERSION_MERGE = 2,

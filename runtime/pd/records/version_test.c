@@ -1,5 +1,6 @@
 /* The version of a cluster during an upgrade, and what the PD leader still knows after a recovery of region 1. */
 #include "pd/version.h"
+#include "fields/pdpb.h"
 #include "storage/store.h"
 #include "testing/fixture.inc"
 
@@ -9,27 +10,20 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
     struct pd_finalization f;
     struct err e = { 0 };
-    r->version = r->min_version = 0; /* the first release does not report them */
+    r->version = r->min_version = PD_VERSION_FLOOR;
     fixture_run(r, 2 * SECOND);
-    CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
+    CHECK_EQ(pd_check_version(r->pd, STORAGE_VERSION, &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "store 1 runs an earlier version");
     CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_UPGRADE_REQUIRED);
     char expected[64];
-    snprintf(expected, sizeof expected, "store 1 runs an earlier version (1 of %d)",
-             STORAGE_VERSION);
+    snprintf(expected, sizeof expected, "store 1 runs an earlier version (%d of %d)",
+             PD_VERSION_FLOOR, STORAGE_VERSION);
     CHECK_CONTAINS(e.msg, expected);
     /* all stores run a new program, but the earlier one can still open their data directories */
     r->version = STORAGE_VERSION;
-    r->min_version = 1;
+    r->min_version = PD_VERSION_FLOOR;
     fixture_run(r, SECOND);
-    CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
-    CHECK_EQ(pd_check_version_of_rules(r->pd, PD_VERSION_COUNTS, &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "a rule has a field that needs cluster version 4");
-    CHECK_EQ(pd_check_version_of_rules(r->pd, 5, &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "needs cluster version 5, such as max_replicas");
-    CHECK_EQ(pd_check_version_of_rules(r->pd, PD_VERSION_TENANTS, &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "7, such as intended, a pattern of namespaces, or any field of a quota");
+    CHECK_EQ(pd_check_version(r->pd, STORAGE_VERSION, &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
     CHECK_EQ(r->stores[1].require_version, 0);
     /* the upgrade cannot be finalized while a store is down */
@@ -42,19 +36,19 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     r->stores[2].up = true;
     fixture_run(r, SECOND);
     CHECK_OK(pd_finalize(r->pd, &f, &e), e);
-    CHECK(f.version == 1 && f.target == STORAGE_VERSION && f.waits_for != 0);
+    CHECK(f.version == PD_VERSION_FLOOR && f.target == STORAGE_VERSION && f.waits_for != 0);
     fixture_run(r, SECOND);
     CHECK_EQ(r->stores[1].require_version, STORAGE_VERSION);
-    CHECK_EQ(pd_version(r->pd), 1); /* no store has raised its min_version yet */
+    CHECK_EQ(pd_version(r->pd), PD_VERSION_FLOOR); /* no store has raised its min_version yet */
     r->min_version = STORAGE_VERSION;
     fixture_run(r, SECOND);
-    CHECK_OK(pd_check_version(r->pd, 2, &e), e);
+    CHECK_OK(pd_check_version(r->pd, STORAGE_VERSION, &e), e);
     CHECK_OK(pd_finalize(r->pd, &f, &e), e);
     CHECK(f.version == STORAGE_VERSION && f.target == STORAGE_VERSION && f.waits_for == 0);
     /* the next PD leader reads the version, and need not wait for heartbeats */
     fixture_stop(r);
     fixture_start(r);
-    CHECK_OK(pd_check_version(r->pd, 2, &e), e);
+    CHECK_OK(pd_check_version(r->pd, STORAGE_VERSION, &e), e);
     fixture_free(r);
 }
 
@@ -81,20 +75,41 @@ static struct id_range batched_after_election(struct fixture *r, struct id_range
     return view.regions[0].contention.batched;
 }
 
-TEST(pd_remembers_batches_and_assumes_them_for_the_namespaces_of_earlier_versions)
+/* Ends the session, and leaves rows as a PD leader of an earlier release would. `version` 0: it wrote none. */
+static void leave_version(struct fixture *r, uint32_t version)
 {
-    for (int is_upgrade = 0; is_upgrade <= 1; is_upgrade++) {
+    struct err e = { 0 };
+    struct buf row = { 0 };
+    fixture_run(r, 2 * SECOND);
+    fixture_stop(r);
+    pb_append_u64(&row, PB_CLUSTER_VERSION_VERSION, version);
+    struct mvcc_mutation change = { .remove = version == 0,
+                                    .key = BYTES("!pd|version"),
+                                    .value = buf_bytes(&row) };
+    uint64_t last = r->rows.last_commit_ts(r->rows.self);
+    struct mvcc_batch batch = {
+        .start_ts = last, .commit_ts = last + 1, .mutations = &change, .count = 1
+    };
+    CHECK_OK(mvcc_mem_apply(r->mem, &batch, NULL, &e), e);
+    buf_free(&row);
+}
+
+TEST(pd_remembers_batches_and_assumes_them_for_the_namespaces_of_versions_below_the_floor)
+{
+    for (uint32_t version = 0; version <= PD_VERSION_FLOOR; version++) {
         struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
+        bool is_old = version < PD_VERSION_FLOOR;
         fixture_stop(r);
         r->each_namespace = three_namespaces;
-        r->min_version = is_upgrade ? PD_VERSION_TENANTS - 1 : STORAGE_VERSION;
         fixture_start(r);
-        fixture_run(r, 2 * SECOND);
-        r->min_version = STORAGE_VERSION;
-        CHECK_EQ(batched_after_election(r, (struct id_range){ 0 }).max, is_upgrade ? 3 : 0);
+        leave_version(r, version);
+        fixture_start(r);
+        CHECK_EQ(pd_version(r->pd), PD_VERSION_FLOOR); /* before any heartbeat or write */
+        CHECK_EQ(batched_after_election(r, (struct id_range){ 0 }).max, is_old ? 3 : 0);
         CHECK_EQ(batched_after_election(r, (struct id_range){ 7, 9 }).max, 9);
         struct id_range ids = batched_after_election(r, (struct id_range){ 5, 6 });
-        CHECK(ids.min == (is_upgrade ? 1 : 5) && ids.max == 9);
+        CHECK(ids.min == (is_old ? 1 : 5) && ids.max == 9);
+        CHECK_EQ(pd_version(r->pd), STORAGE_VERSION);
         fixture_free(r);
     }
 }
@@ -105,7 +120,7 @@ TEST(pd_version_is_finalized_by_a_new_leader_when_it_has_heard_all_stores)
     struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
     struct pd_finalization f;
     struct err e = { 0 };
-    r->min_version = 1;
+    r->min_version = PD_VERSION_FLOOR;
     fixture_run(r, 2 * SECOND);
     fixture_stop(r);
     r->stores[2].up = false;
@@ -130,7 +145,7 @@ TEST(pd_version_says_that_a_failed_finalization_has_begun)
     struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
     struct pd_finalization f;
     struct err e = { 0 };
-    r->min_version = 1;
+    r->min_version = PD_VERSION_FLOOR;
     fixture_run(r, 2 * SECOND);
     r->stores[2].up = false;
     CHECK_OK(pd_finalize(r->pd, &f, &e), e);
@@ -148,23 +163,27 @@ TEST(pd_version_says_that_a_failed_finalization_has_begun)
     fixture_free(r);
 }
 
-TEST(pd_version_is_the_newest_one_in_a_new_cluster)
+TEST(pd_version_of_a_new_cluster_is_that_of_its_first_leader)
 {
-    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
-    struct pd_store third = r->stores[2].store;
-    struct err e = { 0 };
-    fixture_stop(r);
-    r->config.stores = &third; /* the config names a store that does not run yet */
-    r->config.store_count = 1;
-    r->stores[2].up = false;
-    fixture_start(r);
-    fixture_run(r, 2 * SECOND);
-    CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_SERVER_IS_BUSY);
-    CHECK_CONTAINS(e.msg, "store 3 has sent no heartbeat yet");
-    r->stores[2].up = true;
-    fixture_run(r, SECOND);
-    CHECK_OK(pd_check_version(r->pd, 2, &e), e);
-    fixture_free(r);
+    for (uint32_t version = PD_VERSION_FLOOR; version <= STORAGE_VERSION; version++) {
+        struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
+        struct pd_store third = r->stores[2].store;
+        fixture_stop(r);
+        r->config.stores = &third; /* the config names a store that does not run yet */
+        r->config.store_count = 1;
+        r->config.min_version = r->min_version = version;
+        r->stores[2].up = false;
+        fixture_start(r);
+        fixture_run(r, 2 * SECOND);
+        CHECK_EQ(pd_version(r->pd), version);
+        /* only a new cluster follows its leader */
+        fixture_stop(r);
+        r->config.min_version = STORAGE_VERSION;
+        fixture_start(r);
+        fixture_run(r, 2 * SECOND);
+        CHECK_EQ(pd_version(r->pd), version);
+        fixture_free(r);
+    }
 }
 
 TEST(pd_version_with_gateways_is_that_of_the_oldest_running_gateway)
@@ -176,9 +195,9 @@ TEST(pd_version_with_gateways_is_that_of_the_oldest_running_gateway)
     CHECK_OK(pd_metadata_open(&gateway.metadata, r->env, &e), e);
     CHECK_OK(fixture_heartbeat(r, &gateway, &e), e);
     CHECK_EQ(pd_version_with_gateways(r->pd), STORAGE_VERSION);
-    r->version = r->min_version = 2;
+    r->version = r->min_version = PD_VERSION_FLOOR;
     CHECK_OK(fixture_heartbeat(r, &gateway, &e), e);
-    CHECK_EQ(pd_version_with_gateways(r->pd), 2);
+    CHECK_EQ(pd_version_with_gateways(r->pd), PD_VERSION_FLOOR);
     CHECK_EQ(pd_version(r->pd), STORAGE_VERSION);
     r->version = r->min_version = STORAGE_VERSION;
     fixture_run(r, 12 * SECOND); /* the gateway has stopped */
@@ -193,8 +212,8 @@ TEST(pd_version_refuses_stores_of_earlier_versions)
     struct err e = { 0 };
     uint64_t id;
     fixture_run(r, SECOND);
-    r->version = r->min_version = 0; /* the stores go back to the first release */
-    CHECK_EQ(pd_allocate_store_id(r->pd, /* version */ 1, &id, &e), ERR_UPGRADE_REQUIRED);
+    r->version = r->min_version = PD_VERSION_FLOOR; /* the stores go back */
+    CHECK_EQ(pd_allocate_store_id(r->pd, PD_VERSION_FLOOR, &id, &e), ERR_UPGRADE_REQUIRED);
     CHECK_EQ(fixture_heartbeat(r, &r->stores[2], &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "store 3 runs an earlier version");
     /* The store has another data directory, and also runs an earlier version. It must get ALREADY_EXISTS, which stops

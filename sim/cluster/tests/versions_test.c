@@ -30,8 +30,8 @@ static uint32_t cluster_version(struct sim_cluster *c)
     return version;
 }
 
-/* A node joins while one of the initial stores has sent no heartbeat yet. When this store returns, the cluster must get
- * the newest version, as after any other order of starts. */
+/* A node joins while one of the initial stores has sent no heartbeat yet. The cluster has the newest version
+ * without that store. */
 TEST(versions_of_a_new_cluster_do_not_depend_on_the_order_of_starts)
 {
     struct err e = { 0 };
@@ -45,11 +45,6 @@ TEST(versions_of_a_new_cluster_do_not_depend_on_the_order_of_starts)
     for (int s = 0; s < 60 && !sim_cluster_is_up(c, JOINER); s++)
         sim_cluster_run(c, SECOND);
     CHECK(sim_cluster_is_up(c, JOINER));
-    CHECK_EQ(cluster_version(c), PD_VERSION_FIRST);
-    sim_cluster_allow_restart(c, LATE);
-    CHECK_OK(sim_cluster_start(c, LATE, &e), e);
-    for (int s = 0; s < 60 && cluster_version(c) != STORAGE_VERSION; s++)
-        sim_cluster_run(c, SECOND);
     CHECK_EQ(cluster_version(c), STORAGE_VERSION);
     sim_cluster_free(c);
 }
@@ -75,7 +70,7 @@ static err_t run_at_the_start(unsigned nodes, uint64_t delay, const char *name)
     return rc;
 }
 
-/* A new cluster elects a PD leader, which waits for the versions of all stores, and saves the cluster's. */
+/* A new cluster elects a PD leader, which saves the cluster's version. */
 TEST(commands_wait_out_the_first_start)
 {
     for (unsigned nodes = 1; nodes <= 3; nodes += 2)
