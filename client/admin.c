@@ -194,16 +194,6 @@ int flotilla_namespace_find(struct flotilla *f, const char *name, uint32_t *ret,
                                 name, ret, error);
 }
 
-/* A PD leader before cluster version 4 takes such a mode for a wrong retention, or for none at all. */
-static bool is_mode_too_new(const char *mode, const struct flotilla_error *error)
-{
-    struct mode m = mode_parse(BYTES(mode != NULL ? mode : ""));
-    bool is_new = m.history_s != 0 || m.is_redis || strcmp(m.text, "redis") == 0;
-    return is_new && (strstr(error->message, "the retention of") != NULL ||
-                      strstr(error->message, "is not a valid mode") != NULL ||
-                      strstr(error->message, "buckets times slots") != NULL);
-}
-
 int flotilla_namespace_create(struct flotilla *f, const char *name, const char *mode, uint32_t *ret,
                               struct flotilla_error *error)
 {
@@ -213,13 +203,8 @@ int flotilla_namespace_create(struct flotilla *f, const char *name, const char *
     struct text_field fields[] = { { PB_CREATE_NAMESPACE_REQUEST_NAME, BYTES(name) },
                                    { PB_CREATE_NAMESPACE_REQUEST_MODE,
                                      BYTES(mode != NULL ? mode : "strong") } };
-    int rc = request_namespace_id(
+    return request_namespace_id(
         f, new_request(NET_CREATE_NAMESPACE, CLIENT_WRITE, fields, 2, error), name, ret, error);
-    return rc == FLOTILLA_INVALID_ARGUMENT && is_mode_too_new(mode, error)
-               ? client_error(error, FLOTILLA_UPGRADE_REQUIRED,
-                              "the cluster's version has neither --history nor the mode redis: "
-                              "upgrade all stores, then run flotilla cluster finalize")
-               : rc;
 }
 
 int flotilla_namespace_drop(struct flotilla *f, const char *name, struct flotilla_error *error)

@@ -65,8 +65,6 @@ enum {
     CLIENT_REGIONS_MAX = 65536,
     /* time without GetRegion requests after one has failed */
     CLIENT_ASK_FAILED_MS = 1000,
-    /* time without GetRegion requests after a server has answered that it does not support them */
-    CLIENT_ASK_UNSUPPORTED_MS = 60000,
 };
 
 /* `backoff_ms` of an error that did not come from a busy server */
@@ -244,7 +242,6 @@ struct client_conn {
     uint32_t frame_max, inflight_max;
     uint64_t hello_sent;
     uint64_t hello_ns; /* the shortest time in which it has answered a hello; 0: it has not */
-    bool takes_traces; /* the server accepts trace ids */
     uint64_t clock;    /* the server's clock in its hello response, as a stamp */
     /* requests that wait until the connection is ready and `in_flight` has room */
     struct list queue;

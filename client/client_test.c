@@ -127,27 +127,24 @@ static void record_trace_ids(struct fake *s)
     }
 }
 
-TEST(flotilla_trace_ids_are_sent_only_to_servers_that_take_them)
+TEST(flotilla_trace_ids_are_sent_while_they_are_set)
 {
     static const char parent[] = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
-    /* first a server that takes no trace ids, then one that does */
-    for (uint64_t features = 0; features <= NET_FEATURE_TRACES; features += NET_FEATURE_TRACES) {
-        char trace[NET_TRACE_TEXT] = "?";
-        struct fake s = { .scripts = { record_trace_ids }, .features = features, .user = trace };
-        struct flotilla_error e;
-        fake_start(&s);
-        struct flotilla *db = fake_connect(&s, 10000);
-        CHECK_EQ(put(db, &e), FLOTILLA_OK);
-        CHECK_STR(trace, "");
-        CHECK(flotilla_set_trace(db, parent));
-        CHECK_EQ(put(db, &e), FLOTILLA_OK);
-        CHECK_STR(trace, features != 0 ? "4bf92f3577b34da6a3ce929d0e0e4736" : "");
-        CHECK(!flotilla_set_trace(db, "no id"));
-        CHECK_EQ(put(db, &e), FLOTILLA_OK);
-        CHECK_STR(trace, "");
-        flotilla_close(db);
-        fake_stop(&s);
-    }
+    char trace[NET_TRACE_TEXT] = "?";
+    struct fake s = { .scripts = { record_trace_ids }, .user = trace };
+    struct flotilla_error e;
+    fake_start(&s);
+    struct flotilla *db = fake_connect(&s, 10000);
+    CHECK_EQ(put(db, &e), FLOTILLA_OK);
+    CHECK_STR(trace, "");
+    CHECK(flotilla_set_trace(db, parent));
+    CHECK_EQ(put(db, &e), FLOTILLA_OK);
+    CHECK_STR(trace, "4bf92f3577b34da6a3ce929d0e0e4736");
+    CHECK(!flotilla_set_trace(db, "no id"));
+    CHECK_EQ(put(db, &e), FLOTILLA_OK);
+    CHECK_STR(trace, "");
+    flotilla_close(db);
+    fake_stop(&s);
 }
 
 /* Answers the hello, and stores its zone in `user`. */
@@ -556,6 +553,24 @@ TEST(flotilla_open_takes_a_password_only_with_tls)
     o.size = offsetof(struct flotilla_options, user);
     CHECK_EQ(flotilla_open(&o, &db, &e), FLOTILLA_OK);
     flotilla_close(db);
+}
+
+TEST(flotilla_open_refuses_servers_before_release_0_7)
+{
+    static const char *const identities[] = { "flotilla/0.1.0", "flotilla/0.6.0", "flotilla/0.7.0",
+                                              "flotilla/0.10.0", "flotilla/1.2.0" };
+    for (size_t i = 0; i < sizeof identities / sizeof *identities; i++) {
+        struct fake s = { .scripts = { serve_ok }, .identity = identities[i] };
+        struct flotilla_error e;
+        struct flotilla *db;
+        fake_start(&s);
+        struct flotilla_options o = { .size = sizeof o, .endpoint = s.endpoint };
+        CHECK_EQ(flotilla_open(&o, &db, &e), i < 2 ? FLOTILLA_UPGRADE_REQUIRED : FLOTILLA_OK);
+        if (i < 2)
+            CHECK_CONTAINS(e.message, "needs release 0.7 or later");
+        flotilla_close(db);
+        fake_stop(&s);
+    }
 }
 
 TEST(flotilla_server_returns_the_hello_response)

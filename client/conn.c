@@ -399,17 +399,24 @@ static void handle_login(struct client_conn *c, const struct net_frame *frame, u
         become_ready(c);
         return;
     }
-    client_error(&c->last_error, (int)status.code, "%s refuses the user \"%.64s\": %.*s%s",
+    client_error(&c->last_error, (int)status.code, "%s refuses the user \"%.64s\": %.*s",
                  c->endpoint, c->f->user,
                  (int)(status.message.len > 300 ? 300 : status.message.len),
-                 (const char *)status.message.data,
-                 status.code == ERR_UNIMPLEMENTED ? "; its version does not support password "
-                                                    "login"
-                                                  : "");
+                 (const char *)status.message.data);
     if (flotilla_error_class((int)status.code) == FLOTILLA_CLASS_FINAL)
         client_conn_refuse(c, now);
     else
         client_conn_drop(c, now);
+}
+
+/* Servers before release 0.7 ignore fields of today's requests, and so could give wrong results. Only their identity
+ * tells them apart. */
+static bool is_too_old(struct bytes identity)
+{
+    const struct bytes prefix = BYTES("flotilla/0.");
+    return bytes_starts_with(identity, prefix) && identity.len >= prefix.len + 2 &&
+           identity.data[prefix.len] >= '1' && identity.data[prefix.len] <= '6' &&
+           identity.data[prefix.len + 1] == '.';
 }
 
 /* Handles the response to the hello: stores the limits of the server, and then logs in, or begins to send requests. */
@@ -441,6 +448,14 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
             client_conn_drop(c, now);
         return;
     }
+    if (is_too_old(identity)) {
+        client_error(&c->last_error, FLOTILLA_UPGRADE_REQUIRED,
+                     "%s runs %.12s, and this client needs release 0.7 or later: upgrade the "
+                     "cluster, or use a client of its release",
+                     c->endpoint, (const char *)identity.data);
+        client_conn_refuse(c, now);
+        return;
+    }
     /* flotilla_server() does not describe an endpoint that was only greeted to compare its cluster */
     struct flotilla_server compared,
         *server = c->awaited && c != c->f->current ? &compared : &c->f->server;
@@ -461,8 +476,6 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
     c->f->have_server = true;
     if (c->hello_ns == 0 || now - c->hello_sent < c->hello_ns)
         c->hello_ns = now - c->hello_sent + 1;
-    c->takes_traces =
-        (client_message_u64(frame->body, PB_HELLO_RESPONSE_FEATURES) & NET_FEATURE_TRACES) != 0;
     c->clock = client_message_u64(frame->body, PB_HELLO_RESPONSE_HLC);
     c->frame_max = server->frame_max;
     c->inflight_max = server->inflight_max;
@@ -523,11 +536,11 @@ bool client_conn_can_send(const struct client_conn *c)
            c->f->compare_until == 0 && (c->window.until == 0 || c->window.used < c->window.places);
 }
 
-/* Appends the trace id to a request, if the server accepts trace ids and the frame has room for it. */
+/* Appends the trace id to a request, if the frame has room for it. */
 static void put_trace(const struct client_conn *c, struct client_op *op)
 {
     op->trace_len = 0;
-    if (!c->takes_traces || client_op_wire_size(op) + NET_TRACE_BYTES > c->frame_max)
+    if (client_op_wire_size(op) + NET_TRACE_BYTES > c->frame_max)
         return;
     memcpy(client_op_tail(op) + op->tail_len, op->trace, NET_TRACE_BYTES);
     op->trace_len = NET_TRACE_BYTES;

@@ -16,13 +16,6 @@ enum { REGIONS_PER_LOOKUP = 8, LOOKUPS_MAX = 32 };
 
 static const uint64_t ms = 1000000; /* one millisecond in ns */
 
-/* Sends no GetRegion requests for the next `for_ms` milliseconds. */
-static void pause_asking(struct flotilla *f, uint64_t for_ms)
-{
-    f->lookup_paused = true;
-    f->lookup_retry_at = client_now(f) + for_ms * ms;
-}
-
 /* Adds the region and the leader in a GetRegion response to the cache. Returns true if the cache now
  * has a region with a leader for the key in `op`. */
 static bool cache_region(struct flotilla *f, struct client_op *op, struct bytes answer)
@@ -41,10 +34,10 @@ static void finish_ask(struct client_op *op, const struct client_reply *reply)
 {
     struct flotilla *f = op->user;
     f->lookups--;
-    if (reply->code == FLOTILLA_UNIMPLEMENTED)
-        pause_asking(f, CLIENT_ASK_UNSUPPORTED_MS);
-    else if (reply->code != FLOTILLA_OK || !cache_region(f, op, reply->body))
-        pause_asking(f, CLIENT_ASK_FAILED_MS);
+    if (reply->code != FLOTILLA_OK || !cache_region(f, op, reply->body)) {
+        f->lookup_paused = true;
+        f->lookup_retry_at = client_now(f) + CLIENT_ASK_FAILED_MS * ms;
+    }
     struct list waiting;
     list_init(&waiting);
     list_splice(&waiting, &f->lookup_waiters);

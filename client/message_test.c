@@ -449,48 +449,4 @@ TEST(flotilla_namespaces_and_admin_speak_protobuf)
     fake_stop(&s);
 }
 
-static const struct {
-    const char *mode, *refusal;
-    int code;
-} REFUSED_MODES[] = {
-    { "txn:600+60", "the retention of a txn namespace is 1 to", FLOTILLA_UPGRADE_REQUIRED },
-    { "redis", "\"redis\" is not a valid mode", FLOTILLA_UPGRADE_REQUIRED },
-    { "redis:600+60", "buckets times slots may be", FLOTILLA_UPGRADE_REQUIRED },
-    { "txn:60+600", "the retention of a txn namespace is 1 to", FLOTILLA_INVALID_ARGUMENT },
-    { "txn:600+60", "a namespace name must have", FLOTILLA_INVALID_ARGUMENT },
-};
-
-static void refuse_modes(struct fake *s)
-{
-    struct net_frame f;
-    EXPECT(fake_hello(s));
-    for (size_t i = 0; i < sizeof REFUSED_MODES / sizeof *REFUSED_MODES; i++) {
-        Flotilla__Kv__Status status = FLOTILLA__KV__STATUS__INIT;
-        Flotilla__Pd__GetNamespaceResponse refused = FLOTILLA__PD__GET_NAMESPACE_RESPONSE__INIT;
-        status.code = FLOTILLA_INVALID_ARGUMENT;
-        status.message = (ProtobufCBinaryData){ strlen(REFUSED_MODES[i].refusal),
-                                                (uint8_t *)(uintptr_t)REFUSED_MODES[i].refusal };
-        refused.status = &status;
-        EXPECT(fake_request(s, &f) && f.method == NET_CREATE_NAMESPACE);
-        ANSWER(flotilla__pd__get_namespace_response, refused);
-    }
-}
-
-TEST(valid_mode_that_an_earlier_version_refuses_asks_for_an_upgrade)
-{
-    struct fake s = { .scripts = { refuse_modes } };
-    struct flotilla_error e;
-    uint32_t id;
-    fake_start(&s);
-    struct flotilla *db = fake_connect(&s, 0);
-    for (size_t i = 0; i < sizeof REFUSED_MODES / sizeof *REFUSED_MODES; i++) {
-        int code = REFUSED_MODES[i].code;
-        CHECK_EQ(flotilla_namespace_create(db, "new", REFUSED_MODES[i].mode, &id, &e), code);
-        CHECK_CONTAINS(e.message, code == FLOTILLA_UPGRADE_REQUIRED ? "cluster finalize"
-                                                                    : REFUSED_MODES[i].refusal);
-    }
-    flotilla_close(db);
-    fake_stop(&s);
-}
-
 TEST_MAIN()

@@ -307,11 +307,6 @@ bool client_call_continue(struct flotilla *f, struct client_op *op, struct clien
     } else if (reply->code == FLOTILLA_CALL_ELSEWHERE) {
         client_op_fail(f, op, FLOTILLA_INTERNAL, CLIENT_NO_BACKOFF,
                        "the server names a home that the call cannot have");
-    } else if (reply->code == FLOTILLA_UNIMPLEMENTED) {
-        client_op_fail(f, op, reply->code, CLIENT_NO_BACKOFF,
-                       "%s is too old to run procedures (%s): nothing was done; upgrade all nodes, "
-                       "then run flotilla cluster finalize",
-                       op->conn->endpoint, reply->message);
     } else if (reply->code == FLOTILLA_DEADLINE_EXCEEDED && client_call_drop_guess(f, op)) {
         client_route(f, op);
     } else {

@@ -248,17 +248,15 @@ TEST(wait_can_be_ended_early)
     CHECK_EQ(p->got[0].wait_ms, 0);
 }
 
-TEST(refusal_has_its_reason_and_an_old_node_is_named)
+TEST(refusal_has_its_reason)
 {
-    struct play *p = PLAY(ERR_CALL_REFUSED | STAMPED, ERR_UNIMPLEMENTED);
+    struct play *p = PLAY(ERR_CALL_REFUSED | STAMPED);
     struct flotilla_value v;
     CHECK_EQ(flotilla_call(p->db, 2, "reserve", FLOTILLA_NONE, FLOTILLA_NONE, &v, NULL),
              FLOTILLA_CALL_REFUSED);
     CHECK_STR(v.data, "\x91\x07");
     flotilla_value_free(&v);
-    CHECK_EQ(call(p, ""), FLOTILLA_UNIMPLEMENTED);
-    CHECK(strstr(p->error.message, "too old to run procedures") != NULL);
-    stop(p, "- -");
+    stop(p, "-");
 }
 
 TEST(failed_call_has_results_to_free_only_on_request)

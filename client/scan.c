@@ -157,9 +157,6 @@ static int begin_page(struct flotilla_scan *s, struct flotilla_error *error)
         next_key = client_message_bytes(page, PB_HISTORY_RESPONSE_CURSOR);
         more = next_key.len > 0;
     }
-    if (s->snapshot != 0 && client_message_u64(page, PB_TXN_READ_RESPONSE_SNAPSHOT) != s->snapshot)
-        return client_error(error, FLOTILLA_UNIMPLEMENTED,
-                            "the node runs an earlier version, which has no snapshots: upgrade it");
     /* the region has no more rows: the next page begins where the region ends */
     if (!more && s->region_end.len > 0) {
         more = true;

@@ -8,10 +8,10 @@
 
 enum { NS = 2, STAMP = 77 };
 
-enum fault { NO_FAULT, KNOWS_NO_SNAPSHOTS, REPEATS_CURSOR };
+enum fault { NO_FAULT, REPEATS_CURSOR };
 
 /* The keys "a" and "b" have values. A page has one row. */
-static void encode_rows(const PbTxnReadRequest *q, enum fault fault, struct buf *out)
+static void encode_rows(const PbTxnReadRequest *q, struct buf *out)
 {
     bool is_key = q->end_case == FLOTILLA__TXN__TXN_READ_REQUEST__END__NOT_SET;
     bool is_first = q->reverse ? q->end_case == FLOTILLA__TXN__TXN_READ_REQUEST__END_UNBOUNDED
@@ -21,7 +21,7 @@ static void encode_rows(const PbTxnReadRequest *q, enum fault fault, struct buf 
     CHECK(q->context == NULL || q->context->stale_ms == 0);
     PB_ENCODE(out, PB(TxnReadResponse, .status = PB(Status), .n_rows = row->key.data[0] <= 'b',
                       .rows = &row, .more = !is_key && is_first, .next_key = PB_TEXT("b"),
-                      .snapshot = fault == KNOWS_NO_SNAPSHOTS ? 0 : q->snapshot));
+                      .snapshot = q->snapshot));
 }
 
 /* Pages: a delete; none; a put. */
@@ -49,7 +49,7 @@ static void serve(struct fake *s)
             PB_ENCODE(&body, PB(SnapshotResponse, .status = PB(Status),
                                 .stamp = q->at != 0 ? q->at : STAMP - q->ago_ms));
         } else if (f.method == NET_TXN_READ) {
-            encode_rows(PB_DECODE_REQUEST(TxnReadRequest, f.body, &arena, NULL), fault, &body);
+            encode_rows(PB_DECODE_REQUEST(TxnReadRequest, f.body, &arena, NULL), &body);
         } else {
             encode_changes(PB_DECODE_REQUEST(HistoryRequest, f.body, &arena, NULL), fault, &body);
         }
@@ -112,13 +112,10 @@ TEST(snapshot_is_read_by_keys_and_in_both_directions)
 TEST(present_is_never_taken_for_a_snapshot)
 {
     struct flotilla_value value;
-    start(KNOWS_NO_SNAPSHOTS);
+    start(NO_FAULT);
     CHECK_EQ(flotilla_snapshot_get(db, NS, 0, FLOTILLA_TEXT("a"), &value, &e),
              FLOTILLA_INVALID_ARGUMENT);
     CHECK_EQ(scan_keys(0, /* reverse */ false, ""), FLOTILLA_INVALID_ARGUMENT);
-    CHECK(flotilla_snapshot_get(db, NS, STAMP, FLOTILLA_TEXT("a"), &value, &e) != FLOTILLA_OK);
-    CHECK(!value.found);
-    CHECK_EQ(scan_keys(STAMP, /* reverse */ false, ""), FLOTILLA_UNIMPLEMENTED);
     stop();
 }
 

@@ -123,8 +123,6 @@ int flotilla_txn_check(struct flotilla_txn *tx, struct flotilla_bytes key,
                        struct flotilla_error *error)
 {
     struct flotilla_error e;
-    if (check == FLOTILLA_CHECK_VERSION && version == 0) /* earlier nodes do not know this rule */
-        check = FLOTILLA_CHECK_ABSENT;
     struct client_txn_check c = {
         .kind = (enum txn_check_kind)(TXN_CHECK_VERSION + (unsigned)check), /* in the same order */
         .key = client_bytes(key),

@@ -8,10 +8,7 @@
  * The transaction's own writes are laid over what was read. */
 #include "txn_int.h"
 
-#include <time.h>
-
 #include "base/array.h"
-#include "base/hlc.h"
 #include "base/keys.h"
 #include "fiber.h"
 #include "fields/txnpb.h"
@@ -183,15 +180,6 @@ static bool needs_row(const struct client_txn_write *w)
     return w == NULL || w->keeps_expiry || w->kind > TXN_WRITE_DELETE;
 }
 
-/* Nodes of release 0.3 send only `expires`. */
-static uint64_t ttl_by_own_clock(uint64_t expires)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    uint64_t now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-    return hlc_physical(expires) > now_ms ? hlc_physical(expires) - now_ms : expires != 0;
-}
-
 static int keep_row(struct flotilla_txn *tx, struct page *p, struct flotilla_error *error)
 {
     struct bytes key = p->start, sent = client_message_bytes(p->unread, PB_TXN_READ_RESPONSE_ROWS);
@@ -205,8 +193,6 @@ static int keep_row(struct flotilla_txn *tx, struct page *p, struct flotilla_err
                          .lease_version = client_message_u64(sent, PB_TXN_ROW_LEASE_VERSION) };
     int rc = next_row(tx, p, &row->item, error);
     bool found = row->item.found;
-    if (row->ttl_ms == 0 && row->item.expires != 0)
-        row->ttl_ms = ttl_by_own_clock(row->item.expires);
     struct client_txn_check check = { .kind = found ? TXN_CHECK_VERSION : TXN_CHECK_UNCHANGED,
                                       .key = key,
                                       .version = found ? row->item.version : TXN_STAMP_OF_READ,

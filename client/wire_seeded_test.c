@@ -107,7 +107,7 @@ static struct flotilla *open_handle(struct draw *d)
     m->identity = to_pb(BYTES(name(d)));
     m->frame_max = (uint32_t)prng_range(&d->prng, 1 << 20, NET_FRAME_MAX);
     m->inflight_max = (uint32_t)number(d, 31) + 2;
-    m->features = draw_bool(d) ? NET_FEATURE_TRACES : 0;
+    m->features = NET_FEATURE_TRACES;
     m->hlc = number(d, 62);
     set_response(&m->base);
     CHECK(hex_encode(from_pb(m->cluster_id), &cluster) == ERR_OK &&
@@ -131,7 +131,7 @@ static struct flotilla *open_handle(struct draw *d)
     CHECK_BYTES(BYTES(got.cluster_id), BYTES((const char *)cluster.data));
     CHECK(got.node_id == m->node_id && got.protocol == m->protocol &&
           got.frame_max == m->frame_max && got.inflight_max == m->inflight_max);
-    CHECK(db->current->clock == m->hlc && db->current->takes_traces == (m->features != 0));
+    CHECK(db->current->clock == m->hlc);
     buf_free(&sent);
     buf_free(&cluster);
     return db;

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"time"
 
@@ -19,6 +20,9 @@ const (
 	dialTimeout  = 3 * time.Second  // for the connection, TLS and the hello
 	loginTimeout = 15 * time.Second // a node under load checks passwords slowly
 )
+
+// Servers before release 0.7 ignore fields of today's requests, and so could give wrong results.
+var tooOld = regexp.MustCompile(`^flotilla/0\.[1-6]\.`)
 
 // dial opens a connection, greets the node and logs in. clusterID is empty if any cluster will do.
 func dial(ctx context.Context, cfg *Config, address string, clusterID []byte) (*conn, *Error) {
@@ -76,6 +80,9 @@ func (c *conn) greet(cfg *Config, mayEncrypt bool, clusterID []byte) error {
 	}
 	if c.hello.Protocol != protocol {
 		return errorf(ErrUpgradeRequired, "it speaks protocol %d, and this client %d", c.hello.Protocol, protocol)
+	}
+	if tooOld.Match(c.hello.Identity) {
+		return errorf(ErrUpgradeRequired, "it runs %.12s, and this client needs release 0.7 or later: upgrade the cluster", c.hello.Identity)
 	}
 	if cfg.User != "" {
 		c.socket.SetDeadline(time.Now().Add(loginTimeout))

@@ -263,6 +263,15 @@ func TestEndpointsOfTwoClusters(t *testing.T) {
 	fails(t, err, "another cluster", ErrFailedPrecondition)
 }
 
+func TestServerBeforeRelease07IsRefused(t *testing.T) {
+	s := newServer(t, nil)
+	s.set(func() { s.identity = "flotilla/0.6.0" })
+	_, err := Connect(bg, configFor(s))
+	fails(t, err, "runs flotilla/0.6, and this client needs release 0.7", ErrUpgradeRequired)
+	s.set(func() { s.identity = "flotilla/0.10.0" })
+	connectTo(t, s)
+}
+
 func TestNodeReplacedByAnotherCluster(t *testing.T) {
 	var s *server
 	s = newServer(t, func(r *received) { s.set(func() { s.cluster = 1 }); r.socket.Close() })

@@ -28,6 +28,7 @@ type server struct {
 
 	mu       sync.Mutex
 	cluster  byte
+	identity string
 	hangs    bool
 	lookup   func(key string) *pb.GetRegionResponse
 	requests []*received
@@ -101,7 +102,7 @@ func (s *server) serve(socket net.Conn) {
 			case f.Method == pb.Method_METHOD_HELLO:
 				r.answer(&pb.HelloResponse{
 					Status: ok, Protocol: 1, ClusterId: bytes.Repeat([]byte{s.cluster}, 16),
-					FrameMax: 1 << 16, InflightMax: 64, IdleMs: 60_000, Hlc: helloClock,
+					FrameMax: 1 << 16, InflightMax: 64, IdleMs: 60_000, Hlc: helloClock, Identity: []byte(s.identity),
 				})
 			case f.Method == pb.Method_METHOD_GET_REGION && s.lookup == nil:
 				r.refuse(ErrUnavailable)

@@ -597,7 +597,7 @@ end
 
 -- ---- Batches --------------------------------------------------------------------------------------------------
 
--- The field `wire` of a batch is its C batch. Do not rename it: programs written for version 0.1.0 may use it.
+-- The field `wire` of a batch is its C batch.
 local batch_index = {}
 local batch_meta = { __index = batch_index }
 

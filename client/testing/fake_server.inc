@@ -46,7 +46,7 @@ struct fake {
     bool in_other_cluster; /* the hello response has another cluster id than usual */
     uint32_t inflight_max; /* in the hello response; 0: 128 */
     uint64_t clock;        /* clock in the hello response; 0: none */
-    uint64_t features;     /* in the hello response */
+    const char *identity;  /* in the hello response; NULL: "flotilla/fake" */
     void *user;            /* for the scripts */
 };
 
@@ -149,8 +149,8 @@ static void fake_answer_hello(struct fake *s, const struct net_frame *f)
         bytes_from("\xaa\xbb\xcc\xdd\xee\xff\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99", 16));
     at[-1] ^= s->in_other_cluster;
     pb_put_u64(&at, /* node_id */ 4, 7);
-    pb_put_bytes(&at, /* identity */ 5, BYTES("flotilla/fake"));
-    pb_put_u64(&at, 6, s->features);
+    pb_put_bytes(&at, /* identity */ 5, BYTES(s->identity != NULL ? s->identity : "flotilla/fake"));
+    pb_put_u64(&at, /* features */ 6, NET_FEATURE_TRACES);
     pb_put_u64(&at, /* frame_max */ 7, NET_FRAME_MAX);
     pb_put_u64(&at, 8, s->inflight_max != 0 ? s->inflight_max : 128);
     if (s->clock != 0)

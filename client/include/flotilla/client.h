@@ -370,8 +370,7 @@ FLOTILLA_API int flotilla_scan(struct flotilla *db, uint32_t ns, const struct fl
 FLOTILLA_API int flotilla_cas_scan(struct flotilla *db, uint32_t ns,
                                    const struct flotilla_range *range, struct flotilla_scan **ret,
                                    struct flotilla_error *error);
-/* The same scans in descending order: from the last key before `range->end` down to `range->start`. UNIMPLEMENTED,
- * UPGRADE_REQUIRED: the cluster has an earlier version. */
+/* The same scans in descending order: from the last key before `range->end` down to `range->start`. */
 FLOTILLA_API int flotilla_scan_reverse(struct flotilla *db, uint32_t ns,
                                        const struct flotilla_range *range,
                                        struct flotilla_scan **ret, struct flotilla_error *error);

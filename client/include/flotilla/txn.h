@@ -1,7 +1,6 @@
 /* Transactions, expiry, leases, locks and elections (docs/reference/transactions.md). They need a namespace of the mode
  * "txn"; others answer MODE_MISMATCH. The rules of client.h for threads, results and memory apply. All writes of this
- * header are exactly-once, and all reads go to leaders, whatever the settings of the handle are. Before cluster version
- * 4, a commit gets UPGRADE_REQUIRED after ttl, expire, put_keeping or `only_if_new`.
+ * header are exactly-once, and all reads go to leaders, whatever the settings of the handle are.
  *
  *     if (flotilla_txn_begin(db, ns, &tx, &error) != FLOTILLA_OK)
  *         return error.code;

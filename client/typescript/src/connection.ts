@@ -19,6 +19,8 @@ import { socketError } from './transport.js';
 import { Window } from './window.js';
 
 const HELLO = { protocolMin: 1, protocolMax: 1, identity: Buffer.from('flotilla-ts') };
+// Servers before release 0.7 ignore fields of today's requests, and so could give wrong results.
+const TOO_OLD = /^flotilla\/0\.[1-6](?=\.)/;
 const TICK_MS = 250;
 const PING_AFTER_TICKS = 4;
 const HUNG_AFTER_TICKS = 10;
@@ -208,6 +210,11 @@ export class Connection {
       const hello = HelloResponse.decode(body);
       if (hello.protocol !== 1 || hello.inflightMax === 0 || hello.frameMax < this.#reader.limit)
         throw new Error('its hello has no valid protocol version or limits');
+      const old = TOO_OLD.exec(Buffer.from(hello.identity).toString());
+      if (old) {
+        const message = `${this.address} runs ${old[0]}, and this client needs release 0.7 or later: upgrade the cluster`;
+        throw new FlotillaError('UPGRADE_REQUIRED', message);
+      }
       this.nodes.checkCluster(this.address, hello.clusterId);
       this.clock = hello.hlc;
       this.#reader.limit = Math.min(hello.frameMax, FRAME_BYTES_MAX);

@@ -71,6 +71,15 @@ test('a port that sends no hello is named', async (t) => {
   await assert.rejects(clientOf(t, [node], { timeout: 2000 }), { name: 'UnavailableError', message });
 });
 
+test('a server before release 0.7 gets no request', async (t) => {
+  const node = await ScriptedNode.start(t, () => done);
+  Object.assign(node.hello, { identity: Buffer.from('flotilla/0.6.0') });
+  await assert.rejects(clientOf(t, [node]), { code: 'UPGRADE_REQUIRED', message: /runs flotilla\/0\.6, .* 0\.7/ });
+  Object.assign(node.hello, { identity: Buffer.from('flotilla/0.10.0') });
+  await (await clientOf(t, [node])).put('k', 'v');
+  assert.equal(node.requests.length, 1);
+});
+
 test('unknown options, and leases that were not awaited, send nothing', async (t) => {
   const [db, node] = await oneNode(t, () => done);
   const calls = [
