@@ -157,11 +157,6 @@ describe('the view in the console', function()
     assert.error_matches(function() run 'view:region(1).byts' end, 'a region has no field "byts", only: id, start_key, samples, next')
     assert.error_matches(function() run 'view.stores()' end, 'write view:stores, with a colon')
   end)
-
-  it('says if the PD leader is too old', function()
-    run = session(function() error('UNIMPLEMENTED: there is no such command', 0) end)
-    assert.error_matches(function() run 'view.now' end, 'UPGRADE_REQUIRED: the PD leader runs an earlier version')
-  end)
 end)
 
 describe('the help for fields', function()

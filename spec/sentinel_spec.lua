@@ -12,7 +12,7 @@ local function copy(value)
 end
 
 ---@class spec.Network
----@field nodes table[] the facts of each, and `side` of a partition, `is_off`, `has_old_stores`, `inbox` and `outcome`
+---@field nodes table[] the facts of each, and `side` of a partition, `is_off`, `inbox` and `outcome`
 ---@field lacks_pd? boolean otherwise the side with most stores has the PD leader
 ---@field switches string[] such as '2: 1 to 3': node 2 has announced that node 3 replaces node 1
 ---@field events string[] all of them
@@ -35,7 +35,7 @@ end
 
 ---@param node table
 function network:run_round(node)
-  local reaches_pd = (node.has_old_stores or self:is_in_majority(node)) and not self.lacks_pd
+  local reaches_pd = self:is_in_majority(node) and not self.lacks_pd
   node.pd_silent_s = reaches_pd and 0 or node.pd_silent_s + 1
   node.has_quorum = not node.is_gateway and (self:is_in_majority(node) or node.has_local_keys and self:is_in_majority(node, node.area))
   local inbox, state = node.inbox, node.outcome and copy(node.outcome.state)
@@ -310,15 +310,6 @@ describe('a node as a Sentinel', function()
     assert.equal(7, net:named_by(7))
     net.nodes[6].is_off = true
     assert.same({ '7: 6 to 7' }, net:run(5))
-  end)
-
-  it('waits out an election as a gateway of stores that send no reports', function()
-    local net = start(1, function() return { is_gateway = true, has_old_stores = true } end)
-    net.lacks_pd = true
-    net:run(7)
-    assert.same({ 1, 0 }, { net:named_by(1), net.nodes[1].disconnects })
-    net:run(5)
-    assert.same({ nil, 1 }, { net:named_by(1), net.nodes[1].disconnects })
   end)
 
   it('sends the clients of a gateway to no store', function()

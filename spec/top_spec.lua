@@ -33,7 +33,7 @@ describe('top by user', function()
   end)
 
   it('names the nodes of which it lacks two samples', function()
-    assert.same({ { store = 1, why = 'it runs an earlier version' }, { store = 2, why = 'it has reported only once' } },
+    assert.same({ { store = 1, why = 'it has reported only once' }, { store = 2, why = 'it has reported only once' } },
       by_user({}, { gateways = { { id = 2, at_s = 1, users = { user('anna', 5) } } } }).missing)
   end)
 end)

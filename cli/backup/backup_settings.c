@@ -53,8 +53,6 @@ static int append_admin_result(struct cli *cli, struct backup_settings *s, const
         rc = run_with_retries(cli, older, "{}", &text, &error);
     if (rc != FLOTILLA_OK && rc != FLOTILLA_PERMISSION_DENIED && rc != FLOTILLA_INVALID_ARGUMENT)
         return cli_error(cli, &error);
-    if (rc != FLOTILLA_OK && older != NULL && is_unknown(&error))
-        return CLI_OK; /* earlier versions have no revisions */
     if (rc != FLOTILLA_OK)
         cli_warn(cli, "the backup has no %s: %s", what, error.message);
     else if (strlen(text) > VALUE_TEXT_MAX)
@@ -81,10 +79,7 @@ static int read_apps(struct cli *cli, struct backup_settings *s, struct backup_n
             continue;
         snprintf(arguments, sizeof arguments, "{\"namespace_id\":%u}", ns->id);
         if (run_with_retries(cli, "app.export", arguments, &text, &error) != FLOTILLA_OK)
-            return is_unknown(&error)
-                       ? cli_fail(cli, /* warning only */ 0,
-                                  "the backup has no apps: a node runs a version without them")
-                       : cli_error(cli, &error);
+            return cli_error(cli, &error);
         if (value_from_json(BYTES(text), &app, NULL) == ERR_OK && value_get(app, "files") != NULL) {
             struct value *copy = value_add(&s->apps);
             value_put_text(copy, text);

@@ -18,7 +18,6 @@ local BYTES_MAX = 512 * 1024 -- PD_REVISION_BYTES_MAX
 ---@field loaded any[]
 ---@field behind any[]
 ---@field down any[]
----@field too_old any[]
 ---@field regions_have_it? boolean
 
 --- Waits until all running nodes have a revision.
@@ -29,9 +28,9 @@ function history.wait_for_nodes(subject, number)
   local nodes
   local regions_have_it = subject.wait_for_regions and subject.wait_for_regions(number)
   for _ = 1, history.POLLS do
-    nodes = { loaded = {}, behind = {}, down = {}, too_old = {} }
+    nodes = { loaded = {}, behind = {}, down = {} }
     for _, node in ipairs(cli.ask(subject.noun .. '.nodes', { namespace = subject.namespace }) or {}) do
-      local state = node.revision >= number and 'loaded' or node.is_too_old and 'too_old' or node.is_up and 'behind' or 'down'
+      local state = node.revision >= number and 'loaded' or node.is_up and 'behind' or 'down'
       table.insert(nodes[state], node.id)
     end
     if nodes.loaded[1] and not nodes.behind[1] then break end
@@ -58,7 +57,7 @@ function history.commit(subject, verb, arguments, saved)
   if cli.format == 'table' then
     cli.print(('Revision %d is in force on %d node%s%s\n'):format(number, #result.loaded, #result.loaded == 1 and '' or 's', change))
   else
-    cli.show { revision = number, loaded = result.loaded, behind = result.behind, down = result.down, too_old = result.too_old }
+    cli.show { revision = number, loaded = result.loaded, behind = result.behind, down = result.down, too_old = {} } -- a released field
   end
   for _, id in ipairs(result.down) do cli.warn('node %s is down, and loads it when it is back', id) end
   return number, result

@@ -10,7 +10,7 @@ local revisions = require 'lib.revisions'
 
 local changes = {}
 
-local TRIAL_MIN_MS, TRIAL_MAX_MS, TRIAL_VERSION = 60000, 7 * 86400000, 6
+local TRIAL_MIN_MS, TRIAL_MAX_MS = 60000, 7 * 86400000
 local LOWER_SURVIVAL = 'keys would survive less than now, so nothing was %s; leave out --strict if you want that'
 local HARM = 'the preview finds harm, so nothing was %s; leave out --strict if you want that'
 local ANY_HARM = 'the preview %s, so nothing was %s; %sleave out --strict-guards'
@@ -68,14 +68,11 @@ local function check_rules(polls, known)
   return works
 end
 
---- Returns the revision in force if it is on trial. Only its guards tell that, if the PD leader runs release 0.6.
+--- Returns the revision in force if it is on trial.
 ---@param ask fun(verb: string): table?  cli.ask takes an error for "no trial"; cli.call ends the command
 ---@return kv.Revision?
 local function find_trial(ask)
   local revision = ask 'policy.revision' or {}
-  if revision.trial_ms and revision.is_on_trial == nil then
-    revision.is_on_trial = ((ask 'policy.guards' or {})[1] or {}).left_ms ~= nil
-  end
   return revision.is_on_trial and revision or nil
 end
 
@@ -140,7 +137,6 @@ local function commit(given, verb, arguments, is_waived)
   local stuck = placement_wait.find_stuck()
   local number, result = history.commit(POLICY, verb, arguments)
   if ends_trial then cli.warn('this has ended the trial of revision %d: no guard will undo that change', number - 1) end
-  for _, id in ipairs(result.too_old) do cli.warn('gateway %s runs an earlier version, and loads it when you upgrade it', id) end
   for _, id in ipairs(result.behind) do
     cli.warn('node %s has not loaded it yet: if that node refuses it, its `flotilla policy list` says why', id)
   end
@@ -191,9 +187,6 @@ end
 ---@param words string[]
 function changes.push(given, words)
   local trial_ms = trial_of(given)
-  if trial_ms and not cli.ask 'policy.guards' and (cli.call('status').cluster_version or 0) < TRIAL_VERSION then
-    cli.fail(cli.NO, 'a trial needs cluster version %d: upgrade all stores, and run flotilla cluster finalize', TRIAL_VERSION)
-  end
   local files = history.read_pushable(POLICY, words[1], 'leave out unchanged copies of the shipped scripts')
   local old = in_force()
   local new = { files = files, params = old.params }

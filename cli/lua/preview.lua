@@ -180,7 +180,7 @@ local function add_replay(report, day, candidate)
   local ms = day:keep_last(candidate.replay --[[@as number]])
   if day.has_gap and ms < candidate.replay then warn 'time is missing in the recorded load, so the hours before that are not replayed' end
   if ms > 0 then return compare_or_fail(report, day, ms, candidate, math.huge) end
-  warn 'there is no recorded load to replay: nodes record it from release 0.6 on, while they run'
+  warn 'there is no recorded load to replay: nodes record it while they run'
 end
 
 ---@param candidate kv.Candidate

@@ -54,7 +54,7 @@ local function run(c, name_words, words)
   cli.format, cli.has_timeout = parsed.format, parsed.has_timeout
   local given, rest = arguments_of(c, parsed, words)
   if c.run then return c.run(cli, given, rest) end
-  return cli.run(c.verb.alias or c.verb.name, given) -- an alias is the older name, which earlier versions know too
+  return cli.run(c.verb.alias or c.verb.name, given) -- the name of the request
 end
 
 return run

@@ -107,7 +107,6 @@ local function explain(record, ahead_ms)
   if ahead_ms > AHEAD_MS then
     return ('their timestamps are %.0f s ahead of the clock, which must reach them first, so check the clocks'):format(ahead_ms / 1000)
   end
-  if record.id == '' then return 'its `backup follow` process is of an earlier release, so restart that with this one' end
   return record.problem or ('it has them up to %s, and `flotilla backup follow` must add the rest'):format(record.time)
 end
 

@@ -34,20 +34,6 @@ local function list_scripts(_, host)
   return answer
 end
 
---- The program of release 0.2 saves the list of scripts as it is, and nothing else of the policy.
----@param host kv.Host
----@return table[]
-local function export_with_revision(_, host)
-  local files = host.call('policy.export')
-  local ok, revision = pcall(host.call, 'policy.revision')
-  if not ok and tostring(revision):find 'UNIMPLEMENTED' then return files end -- the PD leader knows no revisions
-  if not ok then error(revision, 0) end
-  if not revision.files and not next(revision.params) then return files end
-  files[1] = files[1] or { name = 'PARAMETERS.txt', text = 'A later flotilla restores them with --policy.\n', is_note = true }
-  files[1].revision = revision
-  return files
-end
-
 --- Runs policy.rules.
 ---@param host kv.Host
 ---@return table[]
@@ -129,10 +115,6 @@ return {
     },
   },
   { name = 'policy.export', doc = "The pushed files, or those of the node's lua_dir; none if the embedded scripts run.", command = false },
-  {
-    name = 'policy.export_with_revision', request = 'policy.export', run = export_with_revision, command = false,
-    doc = 'Like policy.export, with the revision in force in the first file; for backups by release 0.2.',
-  },
   {
     name = 'policy.reload', doc = 'Reloads the scripts; if one is invalid, the old scripts keep running.',
     run = function(_, host)

@@ -4,7 +4,6 @@ local decisions = require 'lib.decisions'
 
 local POLL_MS, ALL = 500, 10000
 local UNIT_MS = { s = 1000, m = 60000, h = 3600000, d = 86400000 }
-local FILTERS = { 'region', 'store', 'kind', 'by', 'refused', 'since_ms' }
 
 --- Converts the argument `since` for the request, in which a negative time counts back from now.
 ---@param since string
@@ -22,13 +21,7 @@ end
 ---@return table[]
 local function list(arguments, host)
   arguments.since_ms, arguments.since = arguments.since and since_ms(arguments.since), nil
-  local found = host.call('policy.decisions', arguments)
-  for _, name in ipairs(FILTERS) do
-    if arguments[name] and found[1] and not found[1].last_ms then
-      error('UPGRADE_REQUIRED: the PD leader runs an earlier version, which cannot filter or follow decisions: upgrade it', 0)
-    end
-  end
-  return decisions(found)
+  return decisions(host.call('policy.decisions', arguments))
 end
 
 --- Compares the rows of one poll with those of the poll before.

@@ -26,7 +26,7 @@ local function in_program(name)
   return function(_, given, rest) return require('policy_changes')[name](given, rest) end
 end
 
---- Runs policy.set and policy.unset. A PD leader that has no `is_on_trial` would ignore the trial.
+--- Runs policy.set and policy.unset.
 ---@param arguments table
 ---@param host kv.Host
 local function set(arguments, host)
@@ -40,21 +40,13 @@ local function set(arguments, host)
   if arguments.trial_ms and name == 'repair.replicas' then
     error('an automatic rollback never changes the number of replicas, so repair.replicas can have no trial: leave out --trial', 0)
   end
-  if arguments.trial_ms and host.call('policy.history').is_on_trial == nil then
-    error('the trial of a parameter needs cluster version 7: upgrade all stores, and run flotilla cluster finalize', 0)
-  end
   return consent.call(host, 'policy.set', arguments)
 end
 
---- Runs policy.push. A PD leader of an earlier version would ignore the trial.
+--- Runs policy.push.
 ---@param arguments table
 ---@param host kv.Host
-local function push(arguments, host)
-  if arguments.trial_ms and not host.call('policy.rules').guards then
-    error('a trial needs cluster version 6: upgrade all stores, and run flotilla cluster finalize', 0)
-  end
-  return consent.call(host, 'policy.push', arguments)
-end
+local function push(arguments, host) return consent.call(host, 'policy.push', arguments) end
 
 ---@type kv.Verb[]
 return {

@@ -173,9 +173,7 @@ local function advance(host, arguments, state)
     if state.moving then return end
     if r.busy or tostring(r.leader) == '0' then error(('SERVER_IS_BUSY: region %s is busy or has no leader'):format(tostring(r.id)), 0) end
   end
-  local ok, steps = pcall(plan, host, left, right)
-  if not ok and code_of(steps) ~= 'UNIMPLEMENTED' then error(steps, 0) end
-  local step = ok and steps[1] or { kind = 'merge' } -- an earlier PD leader merges only what is aligned
+  local step = plan(host, left, right)[1] or { kind = 'merge' }
   if step.kind == 'merge' then
     state.merged = host.call('region.merge', { id = left.id, right = right.id, wait_ms = arguments.wait_ms })
     return
@@ -229,7 +227,7 @@ end
 ---@return integer
 function align.command(cli, arguments)
   cli.connect()
-  if arguments.dry_run or not cli.ask('help', { verb = 'region.merge_step' }) then return cli.run('region.merge', arguments) end
+  if arguments.dry_run then return cli.run('region.merge', arguments) end
   cli.catch_interrupts()
   local code = cli.attempt(finish, cli, arguments)
   if code == cli.INTERRUPTED then

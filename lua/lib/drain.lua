@@ -96,7 +96,7 @@ end
 ---@return table
 function drain.begin(arguments, host)
   local answer = for_each('store.drain', arguments, host)
-  local ok, found = pcall(drain.check, arguments, host) -- an earlier PD leader cannot tell
+  local ok, found = pcall(drain.check, arguments, host) -- the drain has begun, even if this fails
   if ok and found.note and not answer.note then answer.note = 'the drain cannot end yet: ' .. found.note end
   return answer
 end

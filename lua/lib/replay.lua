@@ -16,8 +16,8 @@ local QUIET_MARGIN_MS = 10000 -- two plans
 function replay.capture(call, sleep, history_ms, has_enough)
   local texts, cursor = {}, {}
   repeat
-    cursor.round_trips = true -- an earlier PD leader would refuse a further argument, but ignores this
-    cursor.history_ms = history_ms or DAY_MS -- without it, the regions lack their CPU time
+    cursor.round_trips = true -- a PD leader of release 0.7 leaves them out otherwise
+    cursor.history_ms = history_ms or DAY_MS
     local page = call('policy.capture', { cursor = cursor })
     if page.is_first then texts = {} end
     texts[#texts + 1], cursor = page.text, page.cursor

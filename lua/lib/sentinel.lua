@@ -14,7 +14,6 @@
 
 local FRESH_S = 2 -- older reports and heartbeats are no evidence that this node serves
 local LOST_S = 3 -- of silence. It is more than FRESH_S, so a node notices its own isolation before it blames a peer
-local ELECTION_S = 10 -- a new PD leader has answered by then
 local FORGET_S = 900 -- after which a silent peer, or the node's own losses, no longer count
 local HOLD_S, HOLD_MAX_S = 30, 600 -- the wait after the second loss, which doubles with each further one
 local RELAYS = 3 -- stores that pass the reports of gateways on, since gateways do not connect to each other
@@ -270,7 +269,7 @@ local function describe(facts, last)
 end
 
 --- A node serves if it reaches any keys: its own, or through another node. In its first round it has not heard yet
---- whether it must wait. A gateway whose stores all have release 0.6 can only go by the PD leader.
+--- whether it must wait.
 ---@param facts sentinel.Facts
 ---@param me sentinel.Report
 ---@param peers sentinel.Peer[]
@@ -280,7 +279,7 @@ local function can_serve(facts, me, peers)
   for _, peer in ipairs(peers) do
     if peer.report.has_quorum and peer.silent_s < FRESH_S then return true end
   end
-  return facts.has_quorum or facts.pd_silent_s < (me.is_gateway and #peers == 0 and ELECTION_S or FRESH_S)
+  return facts.has_quorum or facts.pd_silent_s < FRESH_S
 end
 
 ---@param state sentinel.State

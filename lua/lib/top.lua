@@ -138,7 +138,7 @@ local function busiest_tenants(arguments, host)
     if answer.at_s and first.at_s and first.at_s < answer.at_s then
       rates[#rates + 1] = { id = answer.id, [list] = rates_between(by, first, answer) }
     else
-      missing[#missing + 1] = { store = answer.id, why = answer.at_s and 'it has reported only once' or 'it runs an earlier version' }
+      missing[#missing + 1] = { store = answer.id, why = 'it has reported only once' }
     end
   end
   return { [list] = hottest(rates, { list = list, name = by, load = cost_of }, arguments.limit), missing = missing }

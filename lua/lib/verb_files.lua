@@ -112,14 +112,9 @@ local function complete(verb, names, default_name, is_shipped)
   verb.example = verb.example or table.concat(words, ' ')
 end
 
---- Returns the names of the modules with verbs. Specs that were written for earlier versions run without modules():
---- they get the verbs of these versions.
+--- Returns the names of the modules with verbs.
 ---@return string[]
 local function verb_modules()
-  if not modules then
-    return { 'admin.audit', 'admin.cert', 'admin.namespace', 'admin.node', 'admin.policy', 'admin.policy_decisions', 'admin.recover',
-      'admin.region', 'admin.store', 'admin.user' }
-  end
   local names = modules 'admin'
   for _, name in ipairs(modules 'verbs') do names[#names + 1] = name end
   return names

@@ -8,16 +8,6 @@ local readable_key = require 'lib.readable_key'
 local ORDER = { 'leader', 'voter', 'learner', 'none' }
 local STEPS = { add = true, swap = true, remove = true }
 
----@param host kv.Host
----@param id kv.U64
----@return table  the result of the request region.why
-local function ask_facts(host, id)
-  local ok, facts = pcall(host.call, 'region.why', { id = id })
-  if ok then return facts end
-  local is_old = tostring(facts):find 'UNIMPLEMENTED'
-  error(is_old and 'UPGRADE_REQUIRED: the PD leader runs an earlier version, which gives no reasons: upgrade all stores' or facts, 0)
-end
-
 ---@param facts table
 ---@param host kv.Host
 ---@return string[]
@@ -115,7 +105,7 @@ end
 ---@param host kv.Host
 ---@return table|string
 return function(arguments, host)
-  local facts = ask_facts(host, arguments.id)
+  local facts = host.call('region.why', { id = arguments.id })
   local region = facts.region
   region.start_text, region.end_text = with_parts(region.start_key), with_parts(region.end_key)
   region.start_key, region.end_key = readable_key(region.start_key), readable_key(region.end_key)

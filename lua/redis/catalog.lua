@@ -24,16 +24,5 @@ require 'redis.server'
 require 'redis.unsupported'
 
 local by_name = require('redis.commands').by_name
-local native = require 'redis.native'
-local resp = require 'redis.resp'
-
--- A node of release 0.4 takes these writes for reads, so they could take effect twice.
-for name in ('setbit bitop bitfield pfadd pfmerge geoadd georadius georadiusbymember geosearchstore'):gmatch '%S+' do
-  local run = by_name[name].run
-  by_name[name].run = function(call, args)
-    if native.may_repeat() then resp.fail(('ERR %s is not supported on a node of release 0.4: upgrade it'):format(name:upper())) end
-    return run(call, args)
-  end
-end
 
 return by_name

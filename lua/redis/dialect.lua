@@ -4,16 +4,12 @@
 --   Lua 5.1             LuaJIT
 --   "\-"  "\x41"        "-"  "x41"                                    a backslash before any other character is dropped
 --   function(...)       function(...) local arg = __arg(...);         only if the script mentions `arg`
--- luacheck: read globals log
-local native = require 'redis.native'
 
 local find, match, sub = string.find, string.match, string.sub
 
 local dialect = {}
 
 local OTHER_ESCAPE = '\\[^abfnrtv%d\r\n\\"\']'
-local CHANGED_ESCAPE = 'in the Redis script %s, \\%s means %s, as in Redis; release 0.4 took it for an escape. '
-  .. 'Write bytes in decimal, such as \\065'
 
 --- The global `__arg`.
 ---@param ... any
@@ -32,43 +28,21 @@ local function skip_text(source, at)
   return last or #source
 end
 
---- Returns a warning if LuaJIT knows the escape at `at`, as the scripts of release 0.4 did.
----@param source string
----@param at integer
----@return string?
-local function check_escape(source, at)
-  local escape = match(source, '^x%x%x', at + 1) or match(sub(source, at + 1, at + 11), '^u{%x+}') or match(source, '^z', at + 1)
-  return escape and CHANGED_ESCAPE:format(native.sha1(source), escape, escape)
-end
-
----@class redis.Call
----@field warned? table<string, true>
-
---- Each call warns, since the log of a run may be dropped. The node writes such a line only once.
----@param call redis.Call
----@param warning string from dialect.translate()
-function dialect.warn(call, warning)
-  call.warned = call.warned or {}
-  if not call.warned[warning] then log('warn once:', warning) end
-  call.warned[warning] = true
-end
-
 --- A source that is malformed stays so, and the compiler says why.
 ---@param source string
 ---@return string
----@return string? warning
 function dialect.translate(source)
   local has_arg = find(source, '...', 1, true) and find(source, '%f[%w_]arg%f[^%w_]')
   if not (has_arg or find(source, '\\', 1, true) and find(source, OTHER_ESCAPE)) then return source end
   local parts, copied, at = {}, 0, match(source, '^#[^\n]*()') or 1
-  local quote, in_header, has_dots, warning
+  local quote, in_header, has_dots
   while true do
     at = find(source, quote and '[\\' .. quote .. ']' or in_header and '[-.)]' or has_arg and '[-["\'f]' or '[-["\']', at)
-    if not at then return table.concat(parts) .. sub(source, copied + 1), warning end
+    if not at then return table.concat(parts) .. sub(source, copied + 1) end
     local c = sub(source, at, at)
     if c == '\\' then
       if find(sub(source, at, at + 1), OTHER_ESCAPE) then parts[#parts + 1], copied = sub(source, copied + 1, at - 1), at end
-      warning, at = warning or check_escape(source, at), at + 1
+      at = at + 1
     elseif c == '"' or c == "'" then
       quote = not quote and c or nil
     elseif c == 'f' then

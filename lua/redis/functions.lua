@@ -77,12 +77,6 @@ function functions.export(tx, known, everywhere, newest)
   if version_of(row) > known then return version_of(row), row end
 end
 
---- The front end of release 0.4 would wait for no lease, and tells a function nothing of its user's channels.
----@param call redis.Call
-local function need_new_front_end(call)
-  if not call.session.version then fail 'ERR functions are not supported on a node of release 0.4: upgrade it' end
-end
-
 -- ---- FCALL ----
 
 ---@param all redis.StoredLibrary[]
@@ -107,7 +101,6 @@ function functions.find(call, name)
   if not (call.more and call.more.awaits_regions) then has_copy, copy = native.libraries(kept.version) end
   if copy ~= '' then kept = { version = version_of(copy), by_function = index(libraries_of(copy)), opened = {} } end
   local stored = (has_copy and kept.by_function or index(read_all(call)))[name] or fail(NOT_FOUND)
-  need_new_front_end(call)
   local opened = kept.opened[stored] or require('redis.library').open(stored.code)
   if has_copy then kept.opened[stored] = opened end
   return opened
@@ -121,7 +114,6 @@ end
 local function read_to_change(call)
   local all, more = read_all(call), call.more
   if more and more.functions then
-    need_new_front_end(call)
     more.awaits_regions = more.functions > version_of(call.tx:get(EVERYWHERE)) or nil
   end
   return all
@@ -163,8 +155,6 @@ local function load(call, args)
   for i = 3, #args - 1 do
     if args[i]:lower() ~= 'replace' then fail('ERR Unknown option given: ' .. args[i]:sub(1, 128)) end
   end
-  if not select(3, native.limits()) then fail 'ERR FUNCTION LOAD needs cluster version 5: run `flotilla cluster finalize`' end
-  need_new_front_end(call)
   local name, all = library.name(source), read_to_change(call)
   local old = take(all, name)
   if old and #args == 3 then fail(("ERR Library '%s' already exists"):format(name)) end

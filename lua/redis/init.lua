@@ -28,8 +28,6 @@ local concat, select, write = table.concat, select, resp.write
 ---@field may_wait? boolean the only command has asked to block
 ---@field timed_out? boolean the first command has blocked for long enough
 ---@field rights? redis.Rights nil: all
----@field version? integer of the front end, for scripts, FUNCTION and with `node`. nil: release 0.4, which a gateway may
----still run after the upgrade is final
 
 ---@class redis.More
 ---@field again? string[] stands for the first command that has not ended, from now on

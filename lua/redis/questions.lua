@@ -23,19 +23,12 @@ local questions = {}
 local QUESTIONS_MAX = 64
 local NOT_ALLOWED = 'ERR This Redis command is not allowed from script'
 
---- Refuses a command whose results the front end of release 0.4 would misread.
----@param call redis.Call
-function questions.need_new_front_end(call)
-  if not call.session.version then resp.fail(NOT_ALLOWED .. ' on a node of release 0.4: upgrade it') end
-end
-
 --- Ends the running command. It runs again when the session has its answer, or the facts that it needs.
 ---@param call redis.Call
 ---@param args string[]
 ---@return any
 function questions.ask(call, args)
   if not call.is_script then resp.fail(NOT_ALLOWED) end
-  questions.need_new_front_end(call)
   if #(call.session.answers or {}) >= 2 * QUESTIONS_MAX then
     resp.fail(('ERR a script may make at most %d different calls of PUBSUB: name more channels in each'):format(QUESTIONS_MAX))
   end

@@ -203,9 +203,8 @@ local function text_of(x)
 end
 
 local function load_string(source)
-  local chunk, why, warning = sandbox.compile(source, '@user_script')
+  local chunk, why = sandbox.compile(source, '@user_script')
   if not chunk then return nil, why end
-  if warning then dialect.warn(running.call, warning) end
   return chunk
 end
 
@@ -274,12 +273,7 @@ local ENVIRONMENT = setmetatable({}, ACCESS)
 ---@param name string
 ---@return function?
 ---@return string? error
----@return string? warning for dialect.warn()
-function sandbox.compile(source, name)
-  local translated, warning = dialect.translate(source)
-  local chunk, why = native.compile(translated, name, ENVIRONMENT)
-  return chunk, why, warning
-end
+function sandbox.compile(source, name) return native.compile(dialect.translate(source), name, ENVIRONMENT) end
 
 ---@param problem any what a script has raised
 ---@param chunk string the name of its source

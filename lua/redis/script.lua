@@ -8,7 +8,6 @@
 -- luacheck: read globals json
 local commands = require 'redis.commands'
 local convert = require 'redis.convert'
-local dialect = require 'redis.dialect'
 local functions = require 'redis.functions'
 local native = require 'redis.native'
 local parse = require 'redis.parse'
@@ -24,7 +23,6 @@ local script = {}
 ---@class redis.Script
 ---@field run function
 ---@field is_read_only boolean
----@field warning? string
 
 local FLAGS = { ['no-writes'] = true, ['allow-oom'] = true, ['allow-stale'] = true, ['no-cluster'] = true,
   ['allow-cross-slot-keys'] = true }
@@ -58,9 +56,9 @@ end
 local function compile(source)
   if compiled[source] then return compiled[source] end
   local is_read_only = read_shebang(source)
-  local run, why, warning = require('redis.sandbox').compile(source, '@user_script')
+  local run, why = require('redis.sandbox').compile(source, '@user_script')
   if not run then fail('ERR Error compiling script (new function): ' .. why) end
-  local entry, bytes = { run = run, is_read_only = is_read_only, warning = warning }, #source + ENTRY_BYTES
+  local entry, bytes = { run = run, is_read_only = is_read_only }, #source + ENTRY_BYTES
   if bytes > CACHE_BYTES then return entry end
   if compiled_bytes + bytes > CACHE_BYTES then compiled, compiled_bytes = {}, 0 end
   compiled_bytes = compiled_bytes + bytes
@@ -115,7 +113,6 @@ local function declare_eval(name, is_read_only, find_source)
     local last_key = 3 + count_keys(args)
     local source = find_source(call, args[2])
     local entry = compile(source)
-    if entry.warning then dialect.warn(call, entry.warning) end
     local reply, why, place = require('redis.sandbox').run(entry.run, call, is_read_only or entry.is_read_only,
       slice(args, 4, last_key), slice(args, last_key + 1, #args))
     if call.question then return put_off(call) end

@@ -2,7 +2,6 @@
 -- Commands about the server: what clients ask when they connect. Every node answers as a single server that is a master.
 local commands = require 'redis.commands'
 local events = require 'redis.events'
-local native = require 'redis.native'
 local parse = require 'redis.parse'
 local questions = require 'redis.questions'
 local resp = require 'redis.resp'
@@ -15,7 +14,7 @@ local bulk, concat, fail = resp.bulk, table.concat, resp.fail
 local CHANNEL_MAX = 4096 -- bytes
 
 ---@class redis.Session
----@field node? redis.Node only for INFO, CONFIG and SENTINEL
+---@field node? redis.Node only for INFO and CONFIG
 ---@field channels? string[] only for scripts: the prefixes to which the user may publish; nil: all
 ---@field stream_block? integer as CONFIG SET has left it on the node
 
@@ -34,7 +33,6 @@ local CHANNEL_MAX = 4096 -- bytes
 ---@field id integer
 ---@field address string for Redis clients. Its host may be 0.0.0.0 or [::]
 ---@field node_address string at which other nodes reach it
----@field master_name string
 ---@field uptime_s integer
 ---@field databases integer
 ---@field connections integer
@@ -67,17 +65,9 @@ local CHANNEL_MAX = 4096 -- bytes
 ---@field has_run_errand 0|1 for the first command
 ---@field may_operate 0|1 the connection's user
 
---- Stands in for the facts that a node of release 0.4 does not send.
-local NEWER_FACTS = {
-  __index = {
-    hits = 0, misses = 0, commands_per_s = 0, bytes_in = 0, bytes_out = 0, expired = 0, channels = 0, patterns = 0,
-    resident_bytes = 0, cpu_us = 0, slowlog_us = 0, slowlog_max = 0, event_classes = '',
-  },
-}
-
 ---@param call redis.Call
 ---@return redis.Node
-local function node_of(call) return setmetatable(call.session.node or questions.ask(call, { 'info' }), NEWER_FACTS) end
+local function node_of(call) return call.session.node or questions.ask(call, { 'info' }) end
 
 ---@param args string[]
 local function unknown_subcommand(args)
@@ -110,7 +100,7 @@ end
 
 for group, arities in pairs {
   connection = { auth = -2, hello = -1, quit = -1, reset = 1, client = -2, readonly = 1, readwrite = 1 },
-  server = { monitor = 1, slowlog = -2 },
+  server = { monitor = 1, slowlog = -2, sentinel = -2 },
   transactions = { multi = 1, exec = 1, discard = 1, unwatch = 1 },
   pubsub = {
     subscribe = -2, psubscribe = -2, ssubscribe = -2, unsubscribe = -1, punsubscribe = -1, sunsubscribe = -1,
@@ -141,7 +131,6 @@ local SENTINEL_CHANNELS = { -- as in runtime/node/redis/pubsub.c
 ---@type redis.Run
 local function publish(call, args)
   local is_shard = args[1]:lower() == 'spublish'
-  if is_shard then questions.need_new_front_end(call) end
   if #args[2] > CHANNEL_MAX then fail(('ERR a channel has at most %d bytes'):format(CHANNEL_MAX)) end
   if SENTINEL_CHANNELS[args[2]] then fail 'NOPERM only nodes publish on the channels of Sentinel: use another name' end
   if call.session.channels and not rights.cover(call.session.channels, args[2]) then
@@ -238,7 +227,7 @@ command('info', { arity = -1, flags = 'loading stale', keys = {} }, function(cal
   for i = 2, #args do wanted[args[i]:lower()] = true end
   for _, section in ipairs(sections_of(node_of(call))) do
     if wanted.all or wanted.default and not section.is_long or wanted.everything or wanted[section[1]:lower()] then
-      if section[1] == 'Keyspace' and call.session.version and not call.is_atomic and not has_run_errand(call) then
+      if section[1] == 'Keyspace' and not call.is_atomic and not has_run_errand(call) then
         more_of(call).count_keys = true
         return nil
       end
@@ -354,9 +343,6 @@ local function config_set(call, args)
   end
   if classes and classes ~= node_of(call).event_classes and not has_run_errand(call) then
     if call.is_atomic then fail(refusal(EVENTS, 'it changes all nodes, which a transaction cannot: send it alone')) end
-    if not (call.session.version and select(3, native.limits())) then
-      fail(refusal(EVENTS, 'it needs cluster version 5: upgrade all stores and gateways, then run flotilla cluster finalize'))
-    end
     change_node(call).event_classes = classes
     return nil
   end
@@ -456,48 +442,5 @@ commands.group 'generic'('wait', { arity = 3, flags = 'noscript', keys = {} }, f
   local wanted = math.max(parse.integer(args[2]), 0)
   return resp.integer(call.session.replicas or wanted)
 end)
-
--- ---- Sentinel ----
-
--- The front end answers SENTINEL and ROLE without a leader (lib/sentinel.lua). Only one of release 0.6 or earlier sends them
--- here. It names itself as the master: it is alive, and it reaches a leader, or this code would not run.
-
----@param call redis.Call
----@return redis.Reply
-local function master(call)
-  local node = assert(call.session.node)
-  local host, port = host_and_port(node)
-  return call.resp.map {
-    'name', node.master_name, 'ip', host, 'port', port, 'runid', run_id(node), 'flags', 'master',
-    'role-reported', 'master', 'num-slaves', '0', 'num-other-sentinels', '0', 'quorum', '1',
-  }
-end
-
----@param run redis.Run
----@return { [1]: integer, [2]: redis.Run }
-local function about_master(run)
-  return {
-    3,
-    function(call, args)
-      if args[3] ~= assert(call.session.node).master_name then fail 'ERR No such master with that name' end
-      return run(call, args)
-    end,
-  }
-end
-
----@type redis.Run
-local function master_address(call, args)
-  local node = assert(call.session.node)
-  return args[3] == node.master_name and resp.bulks { host_and_port(node) } or call.resp.null_array
-end
-
-container(command, 'sentinel', {
-  ['get-master-addr-by-name'] = { 3, master_address },
-  masters = { 2, function(call) return resp.array { master(call) } end },
-  master = about_master(master),
-  replicas = about_master(always(resp.EMPTY)),
-  slaves = about_master(always(resp.EMPTY)),
-  sentinels = about_master(always(resp.EMPTY)),
-})
 
 return {}

@@ -185,10 +185,6 @@ function native.limits() end
 ---@return boolean was_exempt
 function native.exempt(is_exempt) end
 
---- Whether the front end has taken all commands of this call for reads. It then repeats the call if it gets no response.
----@return boolean
-function native.may_repeat() end
-
 --- Deletes a row whose value says that its time is over. That is logged whatever becomes of the call, also of one that
 --- only reads, so no other call finds the value alive afterwards.
 ---@param row string

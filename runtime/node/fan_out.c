@@ -138,8 +138,7 @@ static void call_ended(struct leader_call *call, const struct net_status *status
     if (status->code == ERR_OK) {
         s->ops->decode_response(p, body);
     } else {
-        /* UNIMPLEMENTED: the region's leader is a store of an earlier version */
-        fan_out_record(p, status->code == ERR_UNIMPLEMENTED ? ERR_UPGRADE_REQUIRED : status->code);
+        fan_out_record(p, status->code);
         fan_out_explain(s, status->code, status->message, status->backoff_ms);
     }
     fan_out_part_end(p);

@@ -357,11 +357,6 @@ static void shard_checked(struct node_sharding_check *c)
 static err_t check_options(struct node *n, struct node_namespace_create *c, enum mode_kind kind)
 {
     err_t rc = c->replicas != 0 ? pd_check_replicas(n->pd, c->replicas, &c->error) : ERR_OK;
-    if (rc == ERR_NOT_LEADER && node_pd_client_leader_is_old(n->pd_client))
-        return err_set(
-            &c->error, ERR_UPGRADE_REQUIRED,
-            "the PD leader runs an earlier version, which ignores the number of replicas: "
-            "upgrade all stores, then run flotilla cluster finalize");
     if (rc == ERR_OK && (kind == MODE_EVENTUAL ? c->shard : c->merge).len > 0)
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,

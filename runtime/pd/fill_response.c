@@ -18,9 +18,6 @@ enum { LOCATIONS_BYTES = 256 << 10, DELTAS_BYTES = 1 << 20, PART_BYTES = 1 << 20
 /* A store applies a response in one turn of its loop. In a large catalog, each delta costs it a new list of pages, and
  * each route a page. So a response has no more than this, or a single delta. */
 enum { LARGE_DELTAS_MAX = 8, LARGE_DELTAS_BYTES = 16 << 10 };
-/* Stores of earlier versions cannot receive a snapshot in parts. This is the largest snapshot that they get in one
- * piece; it must fit into a frame of 16 MiB. */
-enum { WHOLE_SNAPSHOT_MAX = 14 << 20 };
 
 /* ---- The catalog -------------------------------------------------------------------------- */
 
@@ -138,20 +135,12 @@ static void put_snapshot(struct pd *pd, const struct pd_cursor *store_cursor,
                          struct pd_response *response, struct buf *out)
 {
     struct bytes snapshot = buf_bytes(&pd->snapshot);
-    bool accepts_parts = store_cursor->part_bytes_plus_one != 0;
     PbSnapshotPart part =
         *PB(SnapshotPart, .version = pd->snapshot_identity.version, .size = snapshot.len);
     /* if the snapshot is older than the catalog, the store also needs the deltas that follow it */
     response->more = response->more || part.version < pd->head.version;
-    if (snapshot.len <= part_bytes(pd) || (!accepts_parts && snapshot.len <= WHOLE_SNAPSHOT_MAX)) {
+    if (snapshot.len <= part_bytes(pd)) {
         pb_append_item(out, PB_STORE_HEARTBEAT_RESPONSE_SNAPSHOT, snapshot);
-        return;
-    }
-    if (!accepts_parts) {
-        response->more = false; /* else the store would request the same at once, again and again */
-        logger_warn(pd->log,
-                    "the catalog is too long for a store of an earlier version: upgrade it",
-                    logger_u64("bytes", snapshot.len));
         return;
     }
     /* If the store is receiving this same snapshot, continue after the `part_bytes_plus_one` - 1 bytes that it has.

@@ -257,10 +257,6 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
     /* Results from another PD session are ignored: each session numbers its operators anew. */
     if (heartbeat.cursor.session == pd->session && !heartbeat.store.gateway)
         end_failed_operators(pd, in);
-    /* An old gateway never reports a revision, and would get all scripts with every response. */
-    if (heartbeat.version < PD_VERSION_REVISIONS)
-        heartbeat.cursor.records[PD_RECORD_REVISIONS] =
-            pd_revision_stamp(pd_revisions_in_force(pd));
     if (heartbeat.store.gateway) /* it runs no procedures */
         heartbeat.cursor.records[PD_RECORD_APPS] = pd->apps.stamp;
     pd_fill_response(pd, heartbeat.store.id, &heartbeat.cursor, response);

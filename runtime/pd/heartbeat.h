@@ -13,14 +13,13 @@
 #include "pd/store_record.h"
 #include "storage/start_history.h"
 
-/* Which metadata a store has received so far. A PD leader of an earlier version sends all locations again to a store
- * that names another session. */
+/* Which metadata a store has received so far. */
 struct pd_cursor {
     uint64_t session, locations;       /* id of the PD session; pd_regions.change */
     uint64_t records[PD_RECORD_COUNT]; /* the version of each record that is sent; 0: none */
     struct catalog_identity catalog;
     uint64_t part_version; /* of the catalog snapshot that the store is receiving in parts */
-    /* how many bytes of that snapshot the store has, plus one; 0: the store cannot receive parts */
+    /* how many bytes of that snapshot the store has, plus one */
     uint64_t part_bytes_plus_one;
 };
 
@@ -69,7 +68,7 @@ struct pd_heartbeat {
      * know at least this cluster version to open its data directory. */
     uint32_t version, min_version;
     struct pd_program program;
-    uint64_t uncertainty_ms; /* region_uncertainty_ms(); 0: the store runs an earlier version */
+    uint64_t uncertainty_ms; /* region_uncertainty_ms() */
     /* how many writes to eventual namespaces the store has accepted that may not have reached their regions yet */
     uint64_t pending_writes;
     /* as in struct pd_store_view */

@@ -46,7 +46,7 @@ struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m)
     struct pd_cursor c = m->cursor;
     catalog_engine_identity(m->catalog, &c.catalog);
     c.part_version = m->parts_version;
-    c.part_bytes_plus_one = m->parts_bytes + 1; /* plus 1, because 0 means "cannot receive parts" */
+    c.part_bytes_plus_one = m->parts_bytes + 1;
     for (size_t i = 0; i < PD_RECORD_COUNT; i++)
         if (pd_records[i]->cached_version != NULL)
             c.records[i] = pd_records[i]->cached_version(m);

@@ -23,17 +23,9 @@ local function texts(command)
   return command
 end
 
--- Adds the version of the front end, if the connection has one.
-function client:with_version(session)
-  if not self.version then return session end
-  session = session or {}
-  session.version = self.version
-  return session
-end
-
 -- Makes one call. Returns the reply, or nil and the command that goes on.
 function client:step(command)
-  local replies, done, more = self.app:call('.redis', self:with_version(self.session), texts(command))
+  local replies, done, more = self.app:call('.redis', self.session, texts(command))
   self.calls, self.more = self.calls + 1, more
   if done == 1 then return (decode(replies, 1)) end
   return nil, more and more.again or command
@@ -48,7 +40,7 @@ end
 function client:__call(...) return self:finish { ... } end
 
 function client:exec_list(watched, block)
-  return (decode(self.app:call('.redis', self:with_version { multi = true, watched = watched }, block), 1))
+  return (decode(self.app:call('.redis', { multi = true, watched = watched }, block), 1))
 end
 
 function client:exec(watched, ...) return self:exec_list(watched, { ... }) end

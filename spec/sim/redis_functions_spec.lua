@@ -1,12 +1,6 @@
 -- FUNCTION and FCALL, and what scripts may use. tests/redis/functions.sh has what needs several nodes.
 local sim = require 'flotilla.sim'
-local connect_old = require 'spec.sim.redis_client'
-
-local function connect(options)
-  local redis = connect_old(options)
-  redis.version = 5
-  return redis
-end
+local connect = require 'spec.sim.redis_client'
 
 local function code(name, body) return ('#!lua name=%s\n%s'):format(name, body) end
 
@@ -86,7 +80,7 @@ describe('a library', function()
 
   it('is changed by a call of its own, which waits for the regions until they all have it', function()
     local LOAD = { 'FUNCTION', 'LOAD', 'REPLACE', returning('f', 1) }
-    local function pipeline(...) return select(2, redis.app:call('.redis', { version = 5 }, ...)) end
+    local function pipeline(...) return select(2, redis.app:call('.redis', nil, ...)) end
     assert.equal(1, (pipeline({ 'GET', 'k' }, LOAD)))
     local done, more = pipeline(LOAD, { 'GET', 'k' })
     assert.same({ 1, true }, { done, more.awaits_regions })
@@ -155,52 +149,9 @@ describe('a script', function()
 
   it('writes nothing until its question is answered', function()
     local ASK = { 'EVAL', 'redis.call("INCR", "n") return redis.pcall("PUBSUB", "NUMSUB", "a")', '0' }
-    local _, _, more = redis.app:call('.redis', { multi = true, version = 5 }, { { 'INCR', 'n' }, ASK, { 'INCR', 'n' } })
+    local _, _, more = redis.app:call('.redis', { multi = true }, { { 'INCR', 'n' }, ASK, { 'INCR', 'n' } })
     assert.same({ question = { 'PUBSUB', 'NUMSUB', 'a' } }, more)
     redis.session = { answers = { more.question, '*2\r\n$1\r\na\r\n:3\r\n' } }
     assert.same({ { 'a', 3 }, '1' }, { redis(unpack(ASK)), redis('GET', 'n') })
-  end)
-end)
-
-describe('a node of release 0.4, before and after the upgrade is final,', function()
-  for _, version in ipairs { 4, 5 } do
-    it('gets no question, and no shard message', function()
-      local redis = connect_old { cluster_version = version }
-      for _, call in ipairs { '"PUBSUB", "NUMPAT"', '"INFO"', '"SPUBLISH", "a", "b"' } do
-        local replies = redis:exec(nil, { 'INCR', 'n' }, { 'EVAL', ('return redis.pcall(%s)'):format(call), '0' })
-        assert.equal(replies[1], tonumber(redis('GET', 'n')))
-        refuses('not allowed from script', replies[2])
-      end
-    end)
-
-    it('gets INFO and CONFIG for the facts that it sends', function()
-      local redis = connect_old { cluster_version = version }
-      local node = {
-        redis_version = '7.0.15', version = '0.4.0', address = 'a:1', node_address = 'a:2', master_name = 'm', id = 1,
-        uptime_s = 1, databases = 1, connections = 3, connections_max = 9, blocked = 0, accepted = 3, refused = 0,
-        evicted = 0, commands = 0, memory_bytes = 0, scripts = 0, allocator = 'libc', errors = 0, command_lines = '',
-        error_lines = '', may_operate = 1,
-      }
-      redis.session = { node = node }
-      assert.matches('connected_clients:3\r\n.*# Keyspace', (redis:step { 'INFO' }))
-      assert.same({ 'maxclients', '9' }, redis('CONFIG', 'GET', 'maxclients'))
-      assert.equal('OK', redis('CONFIG', 'SET', 'notify-keyspace-events', ''))
-      refuses('upgrade all stores and gateways', (redis:step { 'CONFIG', 'SET', 'notify-keyspace-events', 'KEA' }))
-    end)
-  end
-
-  it('neither changes nor calls a function, and flushes while there has been none', function()
-    local new, old = connect(), connect_old()
-    old.app = new.app
-    assert.equal('OK', old('FUNCTION', 'FLUSH'))
-    refuses('release 0.4', old('FUNCTION', 'LOAD', returning('f', 1)))
-    new('FUNCTION', 'LOAD', returning('f', 1))
-    assert.equal(1, new('FCALL', 'f', 0))
-    for _, words in ipairs { { 'LOAD', 'REPLACE', returning('f', 2) }, { 'DELETE', 'f' }, { 'FLUSH' } } do
-      refuses('release 0.4', old('FUNCTION', unpack(words)))
-    end
-    refuses('release 0.4', old('FCALL', 'f', 0))
-    refuses('Function not found', old('FCALL', 'g', 0))
-    assert.equal(1, new('FCALL', 'f', 0))
   end)
 end)

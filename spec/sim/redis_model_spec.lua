@@ -58,7 +58,6 @@ end
 describe('the Redis load', function()
   it('has every command that writes, and its model agrees with lua/redis', function()
     local redis, has_worked, unknown = connect(), {}, 0
-    redis.version = 5
     redis.app = sim.app({ ['procedures/run.lua'] = draw.PROCEDURE }, { mode = 'redis', block_rows = 2 + SEED % 4 })
     math.randomseed(SEED)
     for number = 1, MIXES do

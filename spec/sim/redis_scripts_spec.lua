@@ -76,18 +76,9 @@ describe('a script', function()
     end
   end)
 
-  it('is warned of the escapes that release 0.4 read differently', function()
-    local send, eval, app = open()
-    eval [==[return { '\\x41', '\-\xg\065', [[\x41]] } -- "\x41"]==]
-    assert.same({}, app.log)
-    for i, escape in ipairs { 'x41', 'z', 'u{20AC}' } do
-      local command = { 'EVAL', ('return "\\-\\%s\\x42"'):format(escape), '0' }
-      send(nil, command, command)
-      assert.equal(i, #app.log)
-      assert.matches('^warn once: in the Redis script %x+, \\' .. escape .. ' means', app.log[i])
-    end
+  it('has the escapes of Lua 5.1 in loadstring too', function()
+    local _, eval = open()
     assert.equal('$3 x41', eval('return loadstring(ARGV[1])()', [[return '\x41']]))
-    assert.equal(4, #app.log)
   end)
 
   it('is found by its SHA-1, and speaks the protocol of its connection', function()

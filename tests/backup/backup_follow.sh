@@ -169,8 +169,9 @@ run 0 "$f" backup verify "$repo"
 
 case_of 'a follower that was away for too long says so, and closes the gap'
 receipts=$("$f" admin backup.read_last_good -o json | jq -r .state)
-run 0 "$f" admin backup.record_changes time_ms=1000 alert_after_ms=8000 repository=somewhere state="$receipts"
+run 0 "$f" admin backup.record_changes time_ms=1000 alert_after_ms=8000 repository=somewhere id=ab state="$receipts"
 run 1 "$f" backup status
+run 0 "$f" backup retire somewhere
 lost=$(now)
 run 0 "$f" kv put gone-in-the-gap 1
 head -c 3000000 /dev/urandom | base64 -w 1000 | awk '{ printf "{\"key_text\":\"k%d\",\"value_text\":\"%s\"}\n", NR % 50, $0 }' >"$tmp/rows"

@@ -137,13 +137,7 @@ for id in a b c d e f g h; do run 0 report id=$id gap_from_ms=1000 gap_to_ms="$(
 run 0 shows 'length == 8 and all(.gap_from == null)'
 run 1 timeout 60 "$f" backup follow "$repo" && errs 'backup retire'
 
-case_of 'a process of release 0.6 reports no id, and continues the record with its name'
-run 0 "$f" backup retire old
-run 0 "$f" admin backup.record_changes time_ms=1000 repository=old id=a keep_after=5 gap_from_ms=1000 owner=new-process
-run 0 report owner=released1 replaces=new-process
-run 0 shows 'length == 1 and .[0].id == "a" and .[0].time > "2000" and .[0].gap_from and .[0].gap_to == null'
-run 0 jq '.repositories[0].keep_after' <("$f" admin backup.read_last_good -o json) && is 5
-run 0 "$f" admin backup.record_changes time_ms="$(date -d '1 minute' +%s)000" repository=old owner=released2 replaces=released1
-run 0 shows '.[0].gap_to'
+case_of 'a report without an id is refused'
+run 3 report && errs 'names no repository id'
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower" "$tmp/other"
 finish

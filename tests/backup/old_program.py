@@ -1,14 +1,13 @@
-"""old_program.py HOST:PORT: a proxy that makes `backup create` look like that of release 0.2.
+"""old_program.py HOST:PORT: a proxy that clears `saves_apps` in the request of `backup create`.
 
-Its hello has no features, and it does not get the verb policy.revision. The proxy serves one
-connection. It prints its own address, and "dropped" whenever the node mentions such a namespace.
+The proxy serves one connection, and prints its own address.
 """
 import socket
 import struct
 import sys
 import threading
 
-HEADER, HELLO, BACKUP_BEGIN = 28, 1, 0x0801
+HEADER, BACKUP_BEGIN = 28, 0x0801
 
 
 def crc32c(data: bytes) -> int:
@@ -24,9 +23,9 @@ def copy_requests(client: socket.socket, node: socket.socket) -> None:
     stream = client.makefile("rb")
     while header := stream.read(HEADER):
         length, _, _, method = struct.unpack_from("<IBBH", header)
-        body = stream.read(length + 4 - HEADER).replace(b"policy.revision", b"policy.unknown_")
-        if method in (HELLO, BACKUP_BEGIN):
-            body = body[:-1] + b"\0"  # its last field is `features`, or `saves_apps`
+        body = stream.read(length + 4 - HEADER)
+        if method == BACKUP_BEGIN:
+            body = body[:-1] + b"\0"  # its last field is `saves_apps`
         start = header[:HEADER - 4]
         node.sendall(start + struct.pack("<I", crc32c(start + bytes(4) + body)) + body)
     node.shutdown(socket.SHUT_WR)
@@ -40,8 +39,6 @@ def main() -> None:
     client, node = listener.accept()[0], socket.create_connection((host, int(port)))
     threading.Thread(target=copy_requests, args=(client, node), daemon=True).start()
     while responses := node.recv(1 << 20):
-        if b"dropped" in responses:
-            print("dropped")
         client.sendall(responses)
 
 

@@ -53,11 +53,6 @@ is "1 2 ${ports[1]} alerts 1 OK 1 3"
 run 0 on 0 eval 'for i = 1, 65 do redis.call("PUBSUB", "NUMSUB", i) end' 0
 says 'at most 64 different calls'
 
-case_of 'a node warns once of an escape that release 0.4 read differently'
-for node in 0 1 2 0 1 2; do run 0 on $node eval 'return redis.call("SET", "z", "\x41")' 0; done
-most_warnings() { grep -hc 'level=warn.*x41 means x41' "$tmp"/[123].log | sort -n | tail -1; }
-until_says 1 most_warnings
-
 case_of 'a script publishes to both kinds of channels'
 until_says 1 on 0 eval 'return redis.call("PUBSUB", "SHARDNUMSUB", "alerts")[2]' 0
 run 0 on 0 eval 'for i, name in ipairs { "PUBLISH", "SPUBLISH", "SPUBLISH", "PUBLISH" } do redis.call(name, "alerts", "m" .. i) end' 0

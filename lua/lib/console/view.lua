@@ -62,10 +62,8 @@ return function(host)
   local function ask(part, arguments)
     arguments = arguments or {}
     arguments.part = part
-    local ok, answer = pcall(host.call, 'policy.view', arguments)
-    if ok then return answer.error and error(answer.error, 0) or answer end
-    local is_old = tostring(answer):find 'UNIMPLEMENTED'
-    error(is_old and 'UPGRADE_REQUIRED: the PD leader runs an earlier version, which shows no view: upgrade all stores' or answer, 0)
+    local answer = host.call('policy.view', arguments)
+    return answer.error and error(answer.error, 0) or answer
   end
 
   local function head()

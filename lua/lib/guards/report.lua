@@ -58,7 +58,7 @@ end
 ---@param answer table  the result of the request policy.rules
 ---@return { name: string, ok: boolean, status: string, left_ms: number? }[]
 function report.rows(answer)
-  local given, rows = answer.guards or { error = 'the PD leader runs an earlier version' }, {}
+  local given, rows = answer.guards or {}, {}
   if answer.rolled_back then
     rows[1] = { name = '(rollback)', ok = false, status = answer.rolled_back }
   elseif trial_status(given) then

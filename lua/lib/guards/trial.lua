@@ -18,7 +18,7 @@ local HANDOVERS_MAX, STAY_MS = 2, 3600000
 ---@class kv.GuardTrial
 ---@field left_ms number  negative in overtime
 ---@field first_id kv.U64  the regions that it has made have at least this id
----@field baseline? number  the revision that a rollback restores; a PD leader of release 0.6 does not note it
+---@field baseline? number  the revision that a rollback restores; nil in a trial that release 0.6 has stored
 ---@field inherited? { harms: table<string, true>, grace_ms: number }  from the trial that this one has replaced
 ---@field revised? table<string, string>  the files that differ from those of that trial
 ---@field handovers? integer  how often the PD leader has changed

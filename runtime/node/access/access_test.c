@@ -546,24 +546,13 @@ static int users_after_start(struct fixture *f)
 TEST(access_users_known_at_a_start_after_a_recovery_or_an_upgrade)
 {
     struct fixture *f = fixture_new();
-    struct storage_ident *ident = NULL;
-    const struct storage_ident *own = storage_ident(f->node->store);
     struct err e = { 0 };
-    memcpy(&ident, &own, sizeof ident); /* removes const: the test changes the version */
     make_users(f);
     CHECK_OK(node_pd_client_save_stores(f->node->pd_client, &e), e); /* as a recovery does */
     CHECK_EQ(users_after_start(f), 8);
     /* as after an upgrade: the file has no list of users */
     CHECK_OK(env_write_file(f->options.env, "/store/STORES", BYTES(""), &e), e);
     CHECK_EQ(users_after_start(f), -1);
-    /* The first user is created only after all stores have raised `min_version` to PD_VERSION_USERS. This store has
-     * not, so it knows that there are no users. */
-    ident->min_version = PD_VERSION_USERS - 1;
-    CHECK_EQ(users_after_start(f), 0);
-    /* The first user can be created whatever a gateway's `min_version` is. So a gateway must wait for the list. */
-    strcpy(f->node->config.role, "gateway");
-    CHECK_EQ(users_after_start(f), -1);
-    strcpy(f->node->config.role, "store");
     fixture_free(f);
 }
 

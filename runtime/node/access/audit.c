@@ -71,11 +71,9 @@ static void send_done(struct node_cluster_request *request)
     a->sending = false;
     if (a->stopped)
         return;
-    /* The record is dropped if the PD leader cannot store it: its version has no audit log (UNIMPLEMENTED), or the log
-     * is damaged (CORRUPTION). After any other error it is sent again. If that error was UNDETERMINED, the log may
-     * then have the record twice. */
-    if (request->rc == ERR_OK || request->rc == ERR_UNIMPLEMENTED ||
-        request->rc == ERR_CORRUPTION) {
+    /* The record is dropped if the PD leader cannot store it, because the log is damaged. After any other error it is
+     * sent again. If that error was UNDETERMINED, the log may then have the record twice. */
+    if (request->rc == ERR_OK || request->rc == ERR_CORRUPTION) {
         drop_first(a);
         if (a->count == 0 && a->dropped > 0)
             record_drop_count(a);

@@ -565,8 +565,8 @@ static err_t save_renewed(struct node_enroll *x, const PbRenewCertificateRespons
     tls_hosts_in(certificate, offered);
     (void)tls_own_hosts(tls, present);
     x->has_all_hosts = !node_hosts_lack(offered, x->wanted, "*");
-    /* A PD leader of release 0.6 grants no host. So the node gives up a wanted one early only to gain another. The
-     * first host is no grant: it is the IP address of the connection. */
+    /* The node gives up a wanted host early only to gain another. The first host is no grant:
+     * it is the IP address of the connection. */
     bool gains = node_hosts_lack(present, offered + strcspn(offered, ","), x->wanted);
     bool loses = node_hosts_lack(offered, present, x->wanted);
     bool differs = node_hosts_lack(offered, present, "*") || node_hosts_lack(present, offered, "*");

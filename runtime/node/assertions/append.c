@@ -118,8 +118,6 @@ static const char *error_text(const struct fan_out *s, err_t rc)
                    ? PD_WRITES_ARE_STOPPED
                    : "two regions have parts of the assertion's shard: merge them (flotilla region "
                      "merge)";
-    case ERR_UPGRADE_REQUIRED:
-        return "the store that leads the assertion's shard is of an earlier version: upgrade it";
     case ERR_HLC_REFUSED:
         return "the request's stamp is too far ahead of the clock of the store that leads the "
                "assertion's shard: check the clocks";

@@ -9,6 +9,7 @@
 #include "base/must.h"
 #include "cluster/other_stores.h"
 #include "net/frame.h"
+#include "pd/revisions.h"
 #include "proto/backuppb.h"
 
 enum { STEPS = BACKUP_RESUME + 1 };
@@ -53,11 +54,10 @@ struct begin {
     enum backup_step_kind step;
     struct asked_store *stores;
     size_t store_count;
-    struct arena arena;      /* of the stores' answers */
-    unsigned unanswered;     /* stores that have not answered the step */
-    bool saves_apps;         /* the client does */
-    bool stopping;           /* the node stops */
-    uint64_t outdated_store; /* a store whose version has no backups; 0: there is none */
+    struct arena arena;  /* of the stores' answers */
+    unsigned unanswered; /* stores that have not answered the step */
+    bool saves_apps;     /* the client does */
+    bool stopping;       /* the node stops */
     struct env_timer timer;
     char why[300]; /* why the attempt has failed; "": it has not */
 };
@@ -214,13 +214,20 @@ static void add_part(struct arena *arena, PbBackupBeginResponse *m, const struct
     part->left_out = s->hold_answer->left_out;
     part->left_out_key = s->hold_answer->left_out_key;
     part->left_out_code = s->hold_answer->left_out_code;
-    /* A client that follows no redirects is older than drops, and would report an unfinished restore. */
-    bool knows_drops = s->begin->call.request->caller->follows_redirects;
     for (size_t i = 0; i < s->answer->n_namespaces; i++)
-        if (knows_drops || mode_parse(from_pb(s->answer->namespaces[i]->mode)).kind != MODE_DROPPED)
-            PB_ADD(arena, m, namespaces, s->answer->namespaces[i]);
+        PB_ADD(arena, m, namespaces, s->answer->namespaces[i]);
     if (s->answer->disk_reserve_percent > m->disk_reserve_percent)
         m->disk_reserve_percent = s->answer->disk_reserve_percent;
+}
+
+/* Returns true if the cluster has an app or a revision of the policy. */
+static bool has_scripts(const struct node *n, const PbBackupBeginResponse *m)
+{
+    for (size_t i = 0; i < m->n_namespaces; i++)
+        if (m->namespaces[i]->has_app && !m->namespaces[i]->restoring)
+            return true;
+    const struct value *policy = node_pd_client_metadata(n->pd_client)->revision;
+    return policy != NULL && pd_revision_number(policy) != 0;
 }
 
 /* Answers the client: the backup has begun. */
@@ -232,13 +239,11 @@ static void reply_begun(struct begin *g)
            .cluster_id = { sizeof n->cluster_id, n->cluster_id }, .paused_us = g->paused_ns / 1000);
     for (size_t i = 0; i < g->store_count; i++)
         add_part(&g->arena, m, &g->stores[i]);
-    for (size_t i = 0; i < m->n_namespaces && !g->saves_apps; i++) {
-        if (m->namespaces[i]->has_app && !m->namespaces[i]->restoring) {
-            fail(g, ERR_UPGRADE_REQUIRED,
-                 "the cluster has apps, which this program would leave out of the backup: use a "
-                 "flotilla of the nodes' version");
-            return;
-        }
+    if (!g->saves_apps && has_scripts(n, m)) {
+        fail(g, ERR_UPGRADE_REQUIRED,
+             "the cluster has apps or a pushed policy, which this program may leave out of the "
+             "backup: use a flotilla of the nodes' version");
+        return;
     }
     logger_info(n->log, "a backup has begun", logger_u64("stamp", g->stamp),
                 logger_u64("paused_us", m->paused_us));
@@ -254,14 +259,7 @@ static void step_begin(struct begin *g, enum backup_step_kind step);
  * answers the client. */
 static void step_end(struct begin *g)
 {
-    if (g->outdated_store != 0 && !g->stopping) {
-        char why[120];
-        snprintf(why, sizeof why,
-                 "store %llu runs an earlier version, which does not support backups: upgrade it "
-                 "first",
-                 (unsigned long long)g->outdated_store);
-        fail(g, ERR_UPGRADE_REQUIRED, why);
-    } else if (g->why[0] != 0 || g->stopping)
+    if (g->why[0] != 0 || g->stopping)
         retry_or_fail(g);
     else if (names_regions(g->step) && !read_answers(g)) {
         snprintf(g->why, sizeof g->why,
@@ -293,8 +291,6 @@ static void handle_answer(struct asked_store *s, err_t rc, struct bytes body)
     }
     if (g->step == BACKUP_PREPARE)
         s->takes_part = rc == ERR_OK;
-    if (rc == ERR_UNIMPLEMENTED)
-        g->outdated_store = s->store;
     /* A store that is unreachable at PREPARE is left out of the backup. This does not fail the attempt, because the
      * other stores may lead all regions. */
     bool is_unreachable =

@@ -54,11 +54,6 @@ err_t node_pd_client_check_version(const struct node_pd_client *a, uint32_t vers
                    "this node does not know yet that the cluster's version allows %s", feature);
 }
 
-bool node_pd_client_leader_is_old(const struct node_pd_client *a)
-{
-    return a->answered_sent_at != 0 && a->metadata.version == 0; /* a response without a version */
-}
-
 uint32_t node_pd_client_min_version(const struct node_pd_client *a)
 {
     return a->min_version;
@@ -172,11 +167,6 @@ static void load_stores(struct node_pd_client *a)
     struct err e = { 0 };
     if (stores_file_load(&a->stores_file, &a->metadata, &e) != ERR_OK)
         logger_warn(a->node->log, "the list of stores could not be read", logger_err(&e));
-    /* Users can be created only after every store has raised its min_version to PD_VERSION_USERS. If this store has
-     * not, it knows without asking that there are no users. The cluster does not wait for the min_version of gateways,
-     * so a gateway must get the list of users from the PD leader. */
-    if (!config_is_gateway(c) && a->min_version < PD_VERSION_USERS)
-        a->metadata.users_known = true;
     for (uint32_t i = 0; i < c->cluster.count; i++) {
         struct pd_store s = { .id = c->cluster.stores[i].id };
         snprintf(s.address, sizeof s.address, "%s", c->cluster.stores[i].address);
@@ -290,7 +280,7 @@ void node_pd_client_store_moved(struct node_pd_client *a, uint64_t store,
     struct pd_store s = { .id = store, .starts = starts->count, .start_id = starts->last[0].id };
     if (address.len == 0 || address.len >= sizeof s.address ||
         memchr(address.data, 0, address.len) != NULL || !utf8_is_valid(address))
-        return; /* stores of earlier versions send no address */
+        return;
     memcpy(s.address, address.data, address.len);
     learn_store(a, &s);
 }
@@ -546,10 +536,7 @@ static void send_heartbeat(struct node_pd_client *a)
         return;
     a->next_heartbeat = now + HEARTBEAT_NS;
     /* Heartbeats normally continue while the disk hangs: the node still forwards requests of clients, so it needs the
-     * users and revocations in the responses. But send none to a PD leader of the first release. It has no users or
-     * revocations, and would conclude from the heartbeat that this store works. */
-    if (n->disk_hangs && node_pd_client_leader_is_old(a))
-        return;
+     * users and revocations in the responses. */
     bool leads = pd_is_leader(n->pd);
     a->target = leads ? n->node_id : node_pd_client_leader(a);
     if (!leads && (a->target == 0 || a->target == n->node_id))

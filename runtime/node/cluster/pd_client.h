@@ -67,8 +67,6 @@ uint32_t node_pd_client_version(const struct node_pd_client *a);
  * that the upgrade is not finalized: ERR_UPGRADE_REQUIRED. */
 MUST_USE err_t node_pd_client_check_version(const struct node_pd_client *a, uint32_t version,
                                             const char *feature, struct err *e);
-/* Returns true if the PD leader runs the first release, which ignores arguments that it does not know. */
-bool node_pd_client_leader_is_old(const struct node_pd_client *a);
 /* Returns the min_version of this node's data directory: programs of an older version cannot open it (pd/version.h). */
 uint32_t node_pd_client_min_version(const struct node_pd_client *a);
 /* Returns why the last plan of the policies has failed, as of the last heartbeat; "": it has not. */

@@ -74,16 +74,12 @@ static void begin_verb(struct node_admin *a, const struct node_call *call, const
     op->call = *call;
     node_access_describe(call->request->caller->peer, op->who);
     net_trace_print(call->request->trace, trace);
-    struct bytes verb = from_pb(q->verb);
-    /* A client that follows no redirects is older than revisions, so its backups ask only for the scripts. */
-    if (!call->request->caller->follows_redirects && bytes_equal(verb, BYTES("policy.export")))
-        verb = BYTES("policy.export_with_revision");
     a->running++;
     /* A wait ends a little before the client gives up, so that the client learns what it was for. */
     uint64_t deadline = call->request->deadline, margin = 500 * MS;
-    struct script_verb *running =
-        script_verb_start(a->host, verb, q->arguments.len > 0 ? from_pb(q->arguments) : BYTES("{}"),
-                          op->who, trace, deadline > margin ? deadline - margin : 0, verb_done, op);
+    struct script_verb *running = script_verb_start(
+        a->host, from_pb(q->verb), q->arguments.len > 0 ? from_pb(q->arguments) : BYTES("{}"),
+        op->who, trace, deadline > margin ? deadline - margin : 0, verb_done, op);
     if (call->net != NULL)
         net_call_on_cancel(call->net, abandon_verb, running);
 }

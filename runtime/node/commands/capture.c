@@ -60,7 +60,7 @@ static bool put_files(struct node *n, struct value *cursor, struct buf *out)
     return out->len > 0;
 }
 
-/* Like put_files(), for the last `history_ms` of the load. Programs up to 0.5 ask for none, and would refuse it. */
+/* Like put_files(), for the last `history_ms` of the load. */
 static bool put_history(struct node *n, struct value *cursor, struct buf *out)
 {
     const struct day *day = node_heat_day(n);
@@ -89,8 +89,7 @@ NODE_CLUSTER_COMMAND(capture)
         value_put_copy(cursor, given);
         is_complete = !put_files(n, cursor, &text) && !put_history(n, cursor, &text) &&
                       pd_capture_regions(n->pd, cursor, &text);
-    } else if (pd_capture_begin(n->pd, head_of(n), value_get_bool(given, "round_trips", false),
-                                &text)) {
+    } else if (pd_capture_begin(n->pd, head_of(n), &text)) {
         value_set_u64(cursor, "basis", basis);
         value_set_bool(ret, "is_first", true);
     } else {

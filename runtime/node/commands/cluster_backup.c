@@ -284,6 +284,10 @@ static err_t record_progress(struct node *n, const struct value *arguments, bool
     if (of_standby != is_standby(n))
         return err_set(e, ERR_FAILED_PRECONDITION, "this cluster is %s standby",
                        is_standby(n) ? "a" : "no");
+    if (!of_standby && a.time_ms != 0 && a.id[0] == '\0')
+        return err_set(e, ERR_UPGRADE_REQUIRED,
+                       "the report names no repository id: run flotilla backup follow of release "
+                       "0.7 or later");
     bool is_owner = a.owner[0] == '\0' || strcmp(a.owner, owner) == 0 ||
                     bytes_equal(value_get_bytes(arguments, "replaces", BYTES("")), BYTES(owner));
     value_put_map(ret);

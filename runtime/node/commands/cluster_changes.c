@@ -268,7 +268,7 @@ NODE_CLUSTER_COMMAND(move)
 }
 
 /* Merges a region with its right neighbour, whose keys it takes over. With `right`, only if that is the neighbour.
- * A repeat (dispatcher.c) has the encoded key between the two in `cut`, and no `id`. */
+ * A repeat (dispatcher.c) has the encoded key between the two in `cut`, and its `id` does not count. */
 NODE_CLUSTER_COMMAND(merge)
 {
     struct pd_proposal p = { .kind = PD_MERGE, .region_id = value_get_u64(arguments, "id", 0) };

@@ -1,5 +1,4 @@
-/* Commands that check a change without making it (pd/dry_run.h). They have their own names, because a PD leader of an
- * earlier version would ignore an argument such as `dry_run`, and act. */
+/* Commands that check a change without making it (pd/dry_run.h). */
 #include "cluster_commands.h"
 
 #include "node_int.h"

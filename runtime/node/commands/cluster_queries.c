@@ -141,12 +141,8 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     value_set_number(v, "write_bytes_per_s", s->write_bytes_per_s);
     value_set_number(v, "cpu", s->cpu);
     value_set_number(v, "sync_ms", s->sync_ms);
-    struct pd_program program = s->program;
-    /* programs up to 0.3 do not report their release, but each has a cluster version of its own */
-    if (program.release[0] == '\0' && s->version != 0)
-        snprintf(program.release, sizeof program.release, "0.%u", (unsigned)s->version);
-    value_set_text(v, "release", program.release);
-    value_set_text(v, "commit", program.commit);
+    value_set_text(v, "release", s->program.release);
+    value_set_text(v, "commit", s->program.commit);
     value_set_number(v, "memory_bytes", (double)s->usage.memory_bytes);
     value_set_number(v, "p99_ms", s->usage.p99_ms);
     /* `store drain --wait` of release 0.7 reads this name, of stores in any other state than these. */

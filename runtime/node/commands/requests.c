@@ -2,8 +2,8 @@
  *
  *   script --lua/lib/requests.lua--> fields --decode/bridge.h--> request --> handler, and the same way back
  *
- * Three groups have conversions here instead. Nodes of 0.1 and 0.2 forward kv.*, cas.* and tso by name, so these must
- * work without Lua. The messages of assertions contain signed records, and those of calls MessagePack. */
+ * Three groups have conversions here instead. The commands kv.*, cas.* and tso must work without Lua.
+ * The messages of assertions contain signed records, and those of calls MessagePack. */
 #include "requests.h"
 
 #include <assert.h>
@@ -291,7 +291,6 @@ static err_t call_request(const struct value *arguments, struct buf *out, struct
     return rc;
 }
 
-/* It is no argument of txn.call, because a store of an earlier release would ignore that, and commit a dry run. */
 static err_t trace_request(const struct value *arguments, struct buf *out, struct err *e)
 {
     bool is_dry_run = value_get_bool(arguments, "is_dry_run", true);

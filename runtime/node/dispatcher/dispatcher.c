@@ -114,8 +114,7 @@ static void repeat_ended(struct node_cluster_request *again)
     free(r);
 }
 
-static void repeat_step(struct node_cluster_request *request,
-                        const struct pd_proposal_record *proposal)
+static void repeat_step(struct node_cluster_request *request)
 {
     struct repeat *r = must_calloc(1, sizeof *r);
     r->again.done = repeat_ended;
@@ -125,8 +124,6 @@ static void repeat_step(struct node_cluster_request *request,
     value_set_bool(r->arguments, "is_repeat", true);
     /* The first arguments might mean another boundary by now: a second cut inside a bucket, or the next neighbour. */
     value_put_bytes(value_set(r->arguments, "cut"), buf_bytes(&request->cut));
-    if (proposal->kind == PD_MERGE) /* an earlier release ignores `cut`, and must merge nothing */
-        value_set_u64(r->arguments, "id", 0);
     list_remove(&request->link);
     node_cluster_run(request->node, request->command->name, r->arguments, &r->again);
 }
@@ -153,7 +150,7 @@ static void handle_lost_pd_leadership(struct node_cluster_request *request,
     else if (transfers_pd_leadership && info.leader_store == 0 && env_now(n->env) < request->until)
         env_timer_start(n->env, &request->timer, POLL_NS);
     else if (proposal != NULL && !transfers_pd_leadership)
-        repeat_step(request, proposal);
+        repeat_step(request);
     else
         end_step(request, set_undetermined(request));
 }

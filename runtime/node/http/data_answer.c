@@ -126,21 +126,11 @@ struct answer {
 };
 #define DECODE(Name, a) PB_DECODE(Name, (a)->response, &(a)->arena, &(a)->error)
 
-static const PbTxnReadResponse *decode_read(struct answer *a)
-{
-    const PbTxnReadResponse *r = DECODE(TxnReadResponse, a);
-    if (r == NULL || r->snapshot == a->request->snapshot)
-        return r;
-    err_set(&a->error, ERR_UPGRADE_REQUIRED,
-            "a node of an earlier release leads these keys, and has no snapshots: upgrade it");
-    return NULL;
-}
-
 static void answer_get(struct answer *a)
 {
     const PbTxnRow *row = NULL;
     if (a->request->method == NET_TXN_READ) {
-        const PbTxnReadResponse *r = decode_read(a);
+        const PbTxnReadResponse *r = DECODE(TxnReadResponse, a);
         row = r != NULL && r->n_rows > 0 ? r->rows[0] : NULL;
         set_u64(a->json, "read_stamp", r != NULL ? r->read_stamp : 0);
     } else if (a->request->method == NET_CAS_GET) {
@@ -163,7 +153,7 @@ static void answer_get(struct answer *a)
 /* The responses of the other scans have the first fields of a TxnReadResponse. */
 static void answer_scan(struct answer *a)
 {
-    const PbTxnReadResponse *r = decode_read(a);
+    const PbTxnReadResponse *r = DECODE(TxnReadResponse, a);
     if (r == NULL)
         return;
     set_page(r, a->request->keys_only, a->json);

@@ -38,7 +38,6 @@ struct node_overview {
     bool answered;        /* the PD leader has answered once, so the page has a cluster to show */
     uint64_t answered_at; /* env_now() of its last answer */
     bool late;            /* ANSWER_NS have passed without the PD leader's answer */
-    bool too_old;         /* the PD leader runs an earlier version, without cluster.overview */
     char error[400];      /* for the page: why the PD leader does not answer; "": no error */
 };
 
@@ -130,7 +129,6 @@ static void show_node(struct node_overview *o)
     value_set_number(v, "now_ms", (double)node_wall_ms(n));
     value_set_u64(v, "pd_leader", node_pd_client_leader(n->pd_client));
     value_set_text(v, "pd_error", o->error);
-    value_set_bool(v, "pd_too_old", o->too_old);
     struct value *stores = node_info_stores(n, /* arguments */ NULL);
     value_put_copy(value_set(v, "stores"), stores);
     value_free(stores);
@@ -187,7 +185,6 @@ static void part_request_ended(struct node_cluster_request *request)
 {
     struct node_overview *o = container_of(request, struct node_overview, request);
     if (request->rc != ERR_OK || o->stopped) {
-        o->too_old = request->rc == ERR_UNIMPLEMENTED;
         set_error(o, request->error.msg);
         value_free(request->result);
         refresh_end(o);
@@ -213,7 +210,6 @@ static void part_request_ended(struct node_cluster_request *request)
     node_http_show(o->node->parts->http, WEB_CLUSTER, o->cluster);
     o->cluster = NULL;
     o->answered = true;
-    o->too_old = false;
     o->answered_at = env_now(o->node->env);
     o->error[0] = '\0';
     refresh_end(o);

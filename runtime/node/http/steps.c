@@ -735,7 +735,6 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
     s->is_in_doubt |= rc == ERR_UNDETERMINED && net_once_is_in_doubt(&s->once);
     if (next == NET_ONCE_GO_HOME) {
         put_home(s, now, r.home);
-        pb_append_u64(&s->extra, PB_CALL_REQUEST_HOME_IS_FINAL, true); /* for nodes of 0.4 */
         prepare_send(s, now);
         return HTTP_STEP_NEXT;
     }

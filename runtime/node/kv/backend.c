@@ -83,7 +83,7 @@ static void write_keys(void *self, struct region_write *w)
     modes[chosen].write(m->self[chosen], w);
 }
 
-/* A gateway of an earlier version takes a txn namespace for a strong one. Its commands would overwrite side rows. */
+/* Plain commands would overwrite the side rows of a txn namespace. */
 static bool bypasses_mode(const struct node_modes *m, const struct command *c)
 {
     const struct storage_namespace *ns =

@@ -330,23 +330,6 @@ static struct bytes user_of(const struct node_call *call, const PbCallRequest *q
     return BYTES(caller->peer->has_certificate && !caller->peer->is_node ? caller->peer->name : "");
 }
 
-/* A gateway of cluster version 4 outlasts an upgrade, and passes on a built-in procedure for whoever may call. So the
- * rights of the user whom another node names are checked again. */
-static err_t check_library_call(struct node *n, const struct node_call *call,
-                                const PbCallRequest *q, struct err *e)
-{
-    struct env_peer user = { .has_certificate = true };
-    char why[sizeof e->msg];
-    err_t rc = node_pd_client_check_version(n->pd_client, PD_VERSION_APP_LIBRARY,
-                                            "a built-in procedure", e);
-    if (rc != ERR_OK || call->request->caller->store == 0 || q->user.len == 0)
-        return rc;
-    snprintf(user.name, sizeof user.name, "%.*s", (int)q->user.len, (const char *)q->user.data);
-    rc = node_access_authorize(n, &(struct net_caller){ .peer = &user }, NET_CALL,
-                               call->request->body, why, sizeof why);
-    return rc == ERR_OK ? rc : err_set(e, rc, "%s", why);
-}
-
 /* Returns an earlier deadline, after which there is still time for a response. */
 static uint64_t shortly_before(uint64_t deadline, uint64_t now)
 {
@@ -393,8 +376,6 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
     err_t rc = q != NULL ? check_request(call, q, &e) : e.code;
     if (rc == ERR_OK)
         rc = node_pd_client_check_version(n->pd_client, PD_VERSION_PROCEDURES, "a procedure", &e);
-    if (rc == ERR_OK && script_app_is_of_library(from_pb(q->procedure)))
-        rc = check_library_call(n, call, q, &e);
     if (rc == ERR_OK)
         rc = node_txn_check_namespace(p->txn, q->namespace_id, &c->retention_s, &e);
     if (rc == ERR_OK && (q->trace || q->dry_run))

@@ -251,8 +251,6 @@ static uint64_t run_procedure(struct procedure_states *states, struct procedure_
         .quoted = &c->last.quoted,
         .event_classes = stage->event_classes[0] != '\0' ? stage->event_classes : NULL,
         .events = &c->last.events,
-        .may_repeat =
-            c->message != NULL && c->id[0] == 0 && script_app_is_builtin(c->report.procedure),
         .is_redis = stage->is_redis,
         .region = stage->region,
         .libraries = &stage->libraries.source,

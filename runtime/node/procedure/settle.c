@@ -59,7 +59,6 @@ static void copy_to_regions(struct node_settle *s)
     region_apps_ask(q);
 }
 
-/* The result of a store of 0.5 has none of these fields, so the call is repeated until that is upgraded. */
 static void take_result(struct node_settle *s, const struct value *result)
 {
     struct storage_app copy = { value_get_u64(result, "version", 0), STORAGE_LIBRARIES_REVISION,

@@ -15,8 +15,6 @@
 /* A timer that has not failed again so long after its time was cancelled, or has another leader. */
 #define OVERDUE_NS (10 * SECOND)
 
-enum { WARNED_MAX = 4096 };
-
 struct failing_timer {
     struct procedure_counts *counts;
     uint64_t home;  /* a hash of its namespace and key */
@@ -31,7 +29,6 @@ struct procedure_stats {
     struct procedure_counts *all[PROCEDURE_COUNTS_MAX + 1]; /* `by_key.count` of them */
     struct failing_timer failing[PROCEDURE_FAILING_MAX];
     size_t failing_count;
-    struct map warned; /* by the hashes of the lines that warn_once() has written */
 };
 
 /* ---- Counts ---- */
@@ -94,28 +91,13 @@ static struct logger_field namespace_field(const struct procedure_report *r)
     return logger_per_value(logger_u64("namespace", r->ns));
 }
 
-static void warn_once(struct procedure_stats *stats, const struct procedure_report *r,
-                      struct bytes text)
-{
-    uint64_t hash = map_hash_bytes(text, r->ns);
-    if (stats->warned.count >= WARNED_MAX || map_get_u64(&stats->warned, hash) != NULL)
-        return;
-    must(map_put_u64(&stats->warned, hash, stats, NULL));
-    logger_warn(stats->node->log, "a Redis script may need a change", namespace_field(r),
-                logger_per_value(text_field("reason", text)));
-}
-
 static void log_lines(struct procedure_stats *stats, const struct procedure_report *r)
 {
-    const struct bytes once = BYTES("warn once: "); /* see lua/redis/dialect.lua */
     for (size_t i = 0, begin = 0; i < r->log.len; i++)
         if (r->log.data[i] == '\n') {
             struct bytes line = bytes_from(r->log.data + begin, i - begin);
-            if (script_app_is_builtin(r->procedure) && bytes_starts_with(line, once))
-                warn_once(stats, r, bytes_from(line.data + once.len, line.len - once.len));
-            else
-                logger_info(stats->node->log, "a procedure has logged", namespace_field(r),
-                            text_field("procedure", r->procedure), text_field("text", line));
+            logger_info(stats->node->log, "a procedure has logged", namespace_field(r),
+                        text_field("procedure", r->procedure), text_field("text", line));
             begin = i + 1;
         }
 }
@@ -271,7 +253,6 @@ struct procedure_stats *procedure_stats_new(struct node *n)
     struct procedure_stats *stats = must_calloc(1, sizeof *stats);
     stats->node = n;
     map_init(&stats->by_key, storage_ident(n->store)->incarnation); /* unknown to clients */
-    map_init(&stats->warned, storage_ident(n->store)->incarnation);
     return stats;
 }
 
@@ -282,6 +263,5 @@ void procedure_stats_free(struct procedure_stats *stats)
     for (size_t i = 0; i < stats->by_key.count; i++)
         free(stats->all[i]);
     map_free(&stats->by_key);
-    map_free(&stats->warned);
     free(stats);
 }

@@ -4,7 +4,7 @@
  *                                                          +--> events: to the subscribers of this node alone
  *                                                          '--> the replies of SENTINEL and ROLE
  *
- * Nothing here needs a leader. A store of release 0.6 ignores the reports, and sends none. */
+ * Nothing here needs a leader. */
 #include "redis_int.h"
 
 #include "config/labels.h"

@@ -102,7 +102,6 @@ static void put_facts(struct msgpack_writer *w, struct redis_conn *c)
         { "version", .text = n->options.version },
         { "address", .text = configured[0] != '\0' ? configured : r->address },
         { "node_address", .text = n->advertised },
-        { "master_name", .text = n->config.redis.master_name },
         { "id", .number = n->node_id },
         { "uptime_s", .number = (env_now(n->env) - n->opened) / SECOND },
         { "databases", .number = r->database_count },
@@ -216,6 +215,7 @@ void redis_put_session(struct redis_conn *c, struct bytes commands, unsigned fla
         msgpack_put_bool(add_entry(&session, c->call.send.wait_ms > 0 ? "may_wait" : "timed_out"),
                          true);
     put_rights(&session, redis_user(c), c->call.ns);
+    /* A leader of release 0.7 refuses these commands without it. */
     if ((flags & (RUNS_SCRIPTS | REDIS_NEEDS_FACTS | REDIS_NEEDS_VERSION)) != 0)
         msgpack_put_uint(add_entry(&session, "version"), STORAGE_VERSION);
     if ((flags & REDIS_NEEDS_REPLICAS) != 0)

@@ -506,13 +506,6 @@ TEST(web_shows_what_the_node_knows_without_a_pd_leader)
     const struct value *stores = value_get(f.answer, "stores");
     CHECK_BYTES(text_of(&stores->items[0], "state"), BYTES("connected"));
     CHECK_BYTES(text_of(&stores->items[1], "state"), BYTES("no connection"));
-    /* The PD leader answers, but its version does not have the page. */
-    node = parse(node_json);
-    value_set_text(node, "pd_error", "there is no command of that name");
-    value_set_bool(node, "pd_too_old", true);
-    web_put(f.web, WEB_NODE, node);
-    check_alert(&f, "Store 1, the PD leader, runs an earlier version",
-                "flotilla store list -e 127.0.0.1:7701");
     fixture_free(&f);
 }
 

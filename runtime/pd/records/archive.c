@@ -10,7 +10,6 @@
 #include "proto/backuppb.h"
 
 enum { RECENT_MS = 24 * 3600 * 1000 };
-enum { PROCESS_DIGITS = 8 }; /* with which every `owner` of one process begins */
 
 static struct pd_archive *find(const struct pd_repositories *all, const char *id)
 {
@@ -43,28 +42,9 @@ static err_t set_repository(struct pd_repositories *all, struct pd_archive a, st
     return ERR_OK;
 }
 
-/* Lets a process of release 0.6 continue the record with its repository's name, which would otherwise look dead. */
-static void complete_by_name(const struct pd_repositories *all, struct pd_archive *a)
-{
-    for (size_t i = 0; i < all->count && a->id[0] == '\0' && a->time_ms != 0; i++) {
-        const struct pd_archive *known = &all->items[i];
-        if (strcmp(known->repository, a->repository) != 0)
-            continue;
-        memcpy(a->id, known->id, sizeof a->id);
-        /* Its first time may be that of another repository. Only an upload raises it. */
-        bool has_uploaded = strncmp(a->owner, known->owner, PROCESS_DIGITS) == 0 &&
-                            a->time_ms > known->time_ms && a->problem[0] == '\0';
-        uint64_t reached = has_uploaded ? hlc_pack(a->time_ms, 0) : 0;
-        a->keep_after = reached > known->keep_after ? reached : known->keep_after;
-        a->gap_from_ms = known->gap_from_ms;
-        a->gap_to_ms = known->gap_to_ms == 0 && has_uploaded ? a->time_ms : known->gap_to_ms;
-    }
-}
-
 err_t pd_archive_set(struct pd *pd, const struct pd_archive *report, struct err *e)
 {
     struct pd_archive a = *report;
-    complete_by_name(&pd->repositories, &a);
     bool has_id = a.id[0] != '\0';
     a.reported_ms = env_wall(pd->env) / MS;
     a.unsaved = true;

@@ -3,7 +3,7 @@
  *   backup follow, restore --follow --report--> !pd|archive        the last report, whoever has made it
  *                                         '---> !pd|repositories   the last report of each repository that has an id
  *
- * Ids need cluster version 7, and the processes of release 0.6 report none. */
+ * The reports of a standby have no id, and neither has one that was stored before cluster version 7. */
 #pragma once
 
 #include "base/buf.h"

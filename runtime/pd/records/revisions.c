@@ -505,7 +505,5 @@ void pd_revisions_describe(const struct pd *pd, uint32_t app, struct value *ret)
         value_set_u64(node, "id", s->store.id);
         value_set_bool(node, "is_up", pd_stores_is_up(s, env_now(pd->env)));
         value_set_number(node, "revision", (double)revision);
-        if (s->has_reported && s->version < PD_VERSION_REVISIONS)
-            value_set_bool(node, "is_too_old", true);
     }
 }

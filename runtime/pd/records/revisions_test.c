@@ -198,7 +198,7 @@ TEST(another_node_can_read_a_history_of_long_parameters)
     fixture_free(f);
 }
 
-TEST(a_gateway_gets_the_policy_only_if_its_version_can_keep_it)
+TEST(a_gateway_gets_the_policy)
 {
     struct fixture *f = fixture_new(/* seed */ 3, /* stores */ 4);
     struct fixture_store *gateway = &f->stores[3];
@@ -207,17 +207,8 @@ TEST(a_gateway_gets_the_policy_only_if_its_version_can_keep_it)
     gateway->up = false;
     fixture_run(f, 3 * SECOND);
     push(f, /* content */ 1);
-    for (f->version = PD_VERSION_REVISIONS - 1; f->version <= PD_VERSION_REVISIONS; f->version++) {
-        struct value history = { 0 };
-        bool is_too_old = f->version < PD_VERSION_REVISIONS;
-        f->min_version = f->version;
-        CHECK_OK(fixture_heartbeat(f, gateway, &e), e);
-        CHECK_EQ(gateway->metadata.revision == NULL, is_too_old);
-        pd_revisions_describe(f->pd, PD_POLICY, &history);
-        CHECK_EQ(value_get_bool(&value_get(&history, "nodes")->items[3], "is_too_old", false),
-                 is_too_old);
-        value_put_nil(&history);
-    }
+    CHECK_OK(fixture_heartbeat(f, gateway, &e), e);
+    CHECK(gateway->metadata.revision != NULL);
     fixture_free(f);
 }
 

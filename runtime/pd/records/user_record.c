@@ -250,8 +250,8 @@ err_t pd_users_load(const struct mvcc *rows, struct pd_users *ret, struct err *e
 uint64_t pd_users_put_if_changed(const struct mvcc *rows, uint64_t known, uint32_t number,
                                  struct buf *out)
 {
-    /* Special versions, which no saved row has. Neither can be 0: the receiver would take 0 to mean that the PD leader
-     * runs an older Flotilla without users, and would give everybody all rights. */
+    /* Special versions, which no saved row has. Neither can be 0: a node of release 0.7 would take that to mean that
+     * there are no users, and would give everybody all rights. */
     static const uint64_t NO_ROW = 1, UNREADABLE = UINT64_MAX;
     struct buf row = { 0 };
     struct err e = { 0 };
@@ -314,14 +314,6 @@ static void free_cached_users(struct pd_metadata *m)
     pd_users_free(&m->users);
 }
 
-/* The PD leader runs an earlier version, which has no users: so the list is known to be empty. */
-static bool users_unsupported(struct pd_metadata *m)
-{
-    bool was_known = m->users_known;
-    m->users_known = true;
-    return !was_known;
-}
-
 const struct pd_record pd_user_record = {
     .field = PB_STORE_HEARTBEAT_RESPONSE_USERS,
     .cursor_field = PB_FOLLOW_CURSOR_USERS,
@@ -329,7 +321,6 @@ const struct pd_record pd_user_record = {
     .receive = receive_users,
     .put_cached = put_cached_users,
     .free_cached = free_cached_users,
-    .unsupported = users_unsupported,
 };
 
 /* ---- Changes ---- */

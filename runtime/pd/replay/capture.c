@@ -59,8 +59,7 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
     pd_capture_put(line, lines->out);
 }
 
-static void put_store(struct pd *pd, const struct pd_store_status *status, bool with_round_trips,
-                      struct buf *out)
+static void put_store(struct pd *pd, const struct pd_store_status *status, struct buf *out)
 {
     struct pd_store_view s = pd_stores_view(status, env_now(pd->env));
     struct value *line = pd_capture_line("store");
@@ -80,8 +79,7 @@ static void put_store(struct pd *pd, const struct pd_store_status *status, bool 
     set_count(line, "available_bytes", s.available_bytes);
     set_rate(line, "cpu", s.cpu);
     set_rate(line, "sync_ms", s.sync_ms);
-    if (with_round_trips)
-        pd_stores_describe_round_trips(&s, line);
+    pd_stores_describe_round_trips(&s, line);
     pd_capture_put(line, out);
 }
 
@@ -93,7 +91,7 @@ void pd_capture_basis(const struct pd *pd, struct buf *out)
             must_append(out, bytes_from(&pd->stores.items[i]->store.id, sizeof(uint64_t)));
 }
 
-bool pd_capture_begin(struct pd *pd, struct value *head, bool with_round_trips, struct buf *out)
+bool pd_capture_begin(struct pd *pd, struct value *head, struct buf *out)
 {
     if (env_now(pd->env) - pd->session_began < PD_REPORTS_MS * MS) {
         value_free(head);
@@ -105,7 +103,7 @@ bool pd_capture_begin(struct pd *pd, struct value *head, bool with_round_trips, 
     pd->system.each_namespace(pd->system.self, put_namespace, &(struct namespace_lines){ pd, out });
     for (size_t i = 0; i < pd->stores.count; i++)
         if (!pd->stores.items[i]->store.gateway)
-            put_store(pd, pd->stores.items[i], with_round_trips, out);
+            put_store(pd, pd->stores.items[i], out);
     return true;
 }
 
@@ -162,8 +160,7 @@ static void set_layout(struct value *line, const struct pd_region_view *r)
     set_count(line, "age_ms", r->age_ms);
 }
 
-static void put_region(struct pd *pd, const struct pd_region *region, bool with_cpu,
-                       struct buf *out)
+static void put_region(struct pd *pd, const struct pd_region *region, struct buf *out)
 {
     struct pd_region_view r = pd_view_region(pd, region);
     struct value *line = pd_capture_line("region");
@@ -174,8 +171,7 @@ static void put_region(struct pd *pd, const struct pd_region *region, bool with_
     set_count(line, "to", r.to);
     set_flag(line, "to_learner", r.to_learner);
     set_load(line, &r);
-    if (with_cpu) /* programs up to 0.5 refuse it */
-        set_rate(line, "cpu_ms_per_s", r.cpu_ms_per_s);
+    set_rate(line, "cpu_ms_per_s", r.cpu_ms_per_s);
     pd_capture_put(line, out);
 }
 
@@ -189,7 +185,7 @@ bool pd_capture_regions(struct pd *pd, struct value *cursor, struct buf *out)
     while (count > 0 && i < t->count && bytes_compare(t->items[i]->view.start_key, after) <= 0)
         i++;
     for (; i < t->count && out->len < PAGE_BYTES; i++) {
-        put_region(pd, t->items[i], value_get(cursor, "history_ms") != NULL, out);
+        put_region(pd, t->items[i], out);
         value_put_bytes(value_set(cursor, "after"), t->items[i]->view.start_key);
         value_set_u64(cursor, "regions", ++count);
     }

@@ -21,9 +21,8 @@ void pd_capture_put(struct value *line, struct buf *out);
 /* Appends bytes that change when a store joins, or another session of a PD leader begins. */
 void pd_capture_basis(const struct pd *pd, struct buf *out);
 /* Only for the PD leader. Completes `head`, the first line, appends it, frees it, and appends the namespaces and
- * stores. False: the PD leader is too new to know the cluster, and nothing is appended. Programs up to 0.4 refuse a
- * capture `with_round_trips`. */
-bool pd_capture_begin(struct pd *pd, struct value *head, bool with_round_trips, struct buf *out);
+ * stores. False: the PD leader is too new to know the cluster, and nothing is appended. */
+bool pd_capture_begin(struct pd *pd, struct value *head, struct buf *out);
 /* Only for the PD leader. Appends a page of regions: those that `cursor`, a map, has not passed yet. Advances the
  * cursor, which is empty at first. True: the last line is appended too. */
 bool pd_capture_regions(struct pd *pd, struct value *cursor, struct buf *out);

@@ -76,7 +76,7 @@ void region_offset_received(struct region_store *rs, uint64_t store,
         certain = batch->hlc; /* not reported, or impossible */
     if (batch->status.clock_us == 0 || batch->status.clock_us > (uint64_t)US_MAX ||
         hlc_physical(batch->hlc) > (uint64_t)US_MAX / 1000)
-        /* the other store has an older version, which reports no clock, or its values are impossible */
+        /* the values are missing or impossible */
         return;
     recent_max_add(&link->clock, (int64_t)batch->status.clock_us - steady_us(rs), now);
     recent_max_add(&link->stamp, (int64_t)hlc_physical(batch->hlc) * 1000 - steady_us(rs), now);

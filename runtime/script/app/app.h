@@ -139,10 +139,9 @@ struct script_app_call {
     /* The data that messages of the library quote are appended, each with a NUL, until the buffer is longer than
      * SCRIPT_APP_QUOTED_MAX. May be NULL. */
     struct buf *quoted;
-    bool lacks_snapshot; /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
-    bool may_repeat;     /* of SCRIPT_APP_REDIS: it has no number, and may take effect twice */
-    bool is_redis;       /* the mode of the namespace; the same in all calls of an app */
-    const struct txn_span *region;      /* of its home, for tx:is_near(); NULL: it has none */
+    bool lacks_snapshot;           /* a procedure that wants one does not run: ERR_CALL_ELSEWHERE */
+    bool is_redis;                 /* the mode of the namespace; the same in all calls of an app */
+    const struct txn_span *region; /* of its home, for tx:is_near(); NULL: it has none */
     const struct script_app_room *room; /* NULL: only the budget counts */
     const struct script_stop
         *stop;                  /* may be NULL. The outcome of a run that it ends means nothing */

@@ -170,12 +170,6 @@ static int l_limits(lua_State *L)
     return 5;
 }
 
-static int l_may_repeat(lua_State *L)
-{
-    lua_pushboolean(L, script_app_of(L)->run.call->may_repeat);
-    return 1;
-}
-
 static int l_end_value(lua_State *L)
 {
     struct script_app *app = script_app_of(L);
@@ -362,7 +356,6 @@ int script_app_redis_load(lua_State *L)
                                        { "announces", l_announces },
                                        { "announce", l_announce },
                                        { "limits", l_limits },
-                                       { "may_repeat", l_may_repeat },
                                        { "end_value", l_end_value },
                                        { "read_bytes_max", l_read_bytes_max },
                                        { "reply_bytes_max", l_reply_bytes_max },

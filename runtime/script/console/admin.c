@@ -126,7 +126,6 @@ static bool replaces_policy(struct bytes verb)
                                          "policy.set",
                                          "policy.unset",
                                          "policy.adopt",
-                                         "policy.export_with_revision",
                                          "app.export",
                                          "app.import",
                                          "app.import_pause",
