@@ -124,10 +124,6 @@ MUST_USE err_t storage_each_region(struct storage *store,
                                                  const struct storage_region_state *group,
                                                  struct err *e),
                                    void *user, struct err *e);
-/* Returns true if the engine had a batch when the store was opened. storage_init() writes such a batch, so false means
- * that the store was created in the first on-disk format, which began without a batch and without a region. If such a
- * store still has no region, the caller must create region 1. */
-bool storage_has_first_batch(const struct storage *store);
 /* The newest HLC stamp (see hlc_pack()) of all entries that storage_open() has found in the log; 0: no entry has
  * one. */
 uint64_t storage_log_hlc(const struct storage *store);

@@ -126,8 +126,7 @@ const struct txn_change *storage_apply_changes(const struct storage_apply *apply
                                                uint32_t *count);
 
 /* The end of the TSO window that this store has applied, in milliseconds: the timestamp oracle gives no timestamp above
- * it. COMMAND_TSO raises it. A store of the first on-disk format keeps this value in a local record of its log
- * (STORAGE_LOCAL_TSO) until it applies its first COMMAND_TSO. Any thread. */
+ * it. COMMAND_TSO raises it. Any thread. */
 uint64_t storage_tso_window(const struct storage *store);
 
 /* The system namespace as this store has applied it, with its recent history. Any thread may read it. Its function

@@ -8,9 +8,7 @@
  * that it *leaps*: the version that it gives its key is at least `leap` millions (cluster version 8).
  * The flag 4 says that it is *placed* by hard rules: the results that a TXN records name their namespace, and a CLEAR
  * deletes results too (sessions.h; cluster version 8).
- * The first byte is the number of the format. Format 1 has no `version`; such entries are read as version 1:
- *
- *   entry    | 1 u8 | 0 u8 | count u16 | hlc u64 | command ... command |
+ * The first byte is the number of the format.
  *
  * The body of a client's command is its request message (proto/kvrpc.proto). These bytes go from the socket's buffer
  * into the log without being encoded again. command_decode() refuses some messages that protobuf-c accepts

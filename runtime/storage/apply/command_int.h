@@ -5,7 +5,7 @@
 #include "storage/command.h"
 
 enum {
-    COMMAND_ENTRY_FORMAT = 2,  /* the newest format; the first byte of an entry */
+    COMMAND_ENTRY_FORMAT = 2,  /* the first byte of an entry */
     COMMAND_ENTRY_HEADER = 24, /* bytes */
     COMMAND_HEADER = 8,        /* bytes */
 };
