@@ -79,7 +79,7 @@ run 0 "$flotilla" policy check "$own"
 [[ $out != *'do not replace'* ]] || failed "a shipped file lacks its mark (lua/README.md): $out"
 
 case_of 'names that only stored policies may use'
-for use in 'view:stores()[1].heard_ms' 'view:regions { unwell = true }' 'round:rests { id = 1 }' "require 'lib.border'"; do
+for use in 'view:store(1).heard_ms' 'view:regions { unwell = true }' 'round:rests { id = 1 }' "require 'lib.border'"; do
     rm -r "$own" && mkdir -p "$own/passes"
     echo "return { after = 'splits', run = function(round) local view = round.view; local _ = $use end }" >"$own/passes/old.lua"
     run 1 "$flotilla" policy check "$own"
@@ -88,7 +88,8 @@ done
 
 if has_release 0.4; then
     case_of "each file of a release, among today's others"
-    outdated='^(0.[12]/(placement|repair|lib/answer)|0.[123]/lib/round).lua' # these load only where they are stored
+    # These load only where they are stored.
+    outdated='^(0.1/(admin|balance|lib/decisions)|0.[12]/(placement|repair|lib/answer)|0.[123]/lib/round).lua'
     for release in 0.1 0.2 0.3 0.4; do
         commit=$(commit_of $release)
         for file in $(git diff --name-only --diff-filter=M --relative=lua "$commit" -- lua ':!lua/types' ':!lua/redis' ':!*.md'); do

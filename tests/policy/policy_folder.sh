@@ -154,4 +154,25 @@ for release in 0.1 0.2; do
     run 0 "$f" policy list
     says 'rules/eu.lua has no effect'
 done
+
+if has_release 0.2; then
+    case_of 'a policy that needs an adapter cannot be pushed, but stays usable where it is stored'
+    rm -r "$own" && mkdir -p "$own/rules" "$tmp/outdated" && run 0 "$f" policy reload
+    git show "$(commit_of 0.2)":lua/placement.lua >"$tmp/outdated/placement.lua"
+    run 1 "$f" policy push "$tmp/outdated" --yes --no-preview && errs 'placement.lua: it is a copy from an early release'
+    files=$(jq -Rsc '[{ name: "placement.lua", text: . }]' "$tmp/outdated/placement.lua")
+    run 0 "$f" admin policy.push files="$files" params={} restored=true
+    is_outdated() { until_says 'a copy from an early release' "$f" cluster alerts; }
+    is_outdated
+    run 0 "$f" policy set load.tolerance 0.3
+    run 0 "$f" backup create "$tmp/outdated.backup"
+    run 0 "$f" policy rollback --to 0 --yes --no-preview
+    run 0 "$f" policy rollback --to 2 --yes --no-preview
+    is_outdated
+    run 0 "$f" policy rollback --to 0 --yes --no-preview
+    run 0 "$f" restore "$tmp/outdated.backup" --policy
+    node_stop
+    node_start || die 'the node did not start again'
+    is_outdated
+fi
 finish
