@@ -1,5 +1,6 @@
 -- What the keys survive after a preview, and where that is less than before (runtime/pd/plan/survival.h).
 
+local escaped = require 'lib.escaped'
 local parts_text = require 'lib.parts_text'
 local readable_key = require 'lib.readable_key'
 
@@ -21,7 +22,7 @@ local function words(loss) return loss == 'nothing' and 'no loss' or 'the loss o
 local function show(key)
   local parts = parts_text(key:sub(5))
   if parts then return readable_key(key:sub(1, 4)) .. parts end
-  return (readable_key(key):gsub('[%c\128-\255]', function(c) return ('\\x%02x'):format(c:byte()) end))
+  return escaped(readable_key(key), '[%c\128-\255]')
 end
 
 --- Returns a text for each way in which keys survive less than before.

@@ -5,6 +5,8 @@
 --   plan 1   rules/a.lua:3: store 1   rules/a.lua:3: store 2     both are shown
 --   plan 2   rules/a.lua:3: store 1   rules/a.lua:3: store 4     only "store 4"
 
+local escaped = require 'lib.escaped'
+
 local LINES_MAX = 200
 
 ---@class kv.Printed
@@ -15,10 +17,6 @@ printed.__index = printed
 
 ---@return kv.Printed
 function printed.new() return setmetatable({ lines = {}, last = {} }, printed) end
-
----@param byte string
----@return string
-local function escape(byte) return ('\\x%02x'):format(byte:byte()) end
 
 --- Appends the new lines of `text` to `lines`, without control characters.
 ---@param text string  what the policy has printed since the last call
@@ -31,7 +29,7 @@ function printed:add(text, seconds)
     now[place] = now[place] or {}
     if not now[place][line] and not (self.last[place] or {})[line] then
       lines[#lines + 1] = lines[LINES_MAX] and ('(only the first %d printed lines are shown)'):format(LINES_MAX)
-        or ('at %.0f s: %s'):format(seconds, (line:gsub('%c', escape)))
+        or ('at %.0f s: %s'):format(seconds, escaped(line, '%c'))
     end
     now[place][line] = true
   end

@@ -1,6 +1,7 @@
 -- Formats the result of the verb region.why for a terminal with 80 columns.
 
 local distances = require 'lib.distances'
+local escaped = require 'lib.escaped'
 
 local WIDTH = 80
 
@@ -20,9 +21,7 @@ end
 ---@param key string
 ---@param if_empty string
 ---@return string
-local function show_key(key, if_empty)
-  return key == '' and if_empty or (key:gsub('[%c ]', function(c) return ('\\x%02x'):format(c:byte()) end))
-end
+local function show_key(key, if_empty) return key == '' and if_empty or escaped(key, '[%c ]') end
 
 ---@param lines string[]
 ---@param rule table

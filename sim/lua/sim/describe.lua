@@ -12,6 +12,7 @@
 
 ---@class Sim.Cluster
 local cluster = require 'flotilla.sim.cluster'
+local escaped = require 'flotilla.sim.shipped' 'lib.escaped'
 
 local REGIONS_MAX, PROPOSALS_MAX, KEY_MAX = 20, 10, 24
 local STEPS = { add = true, swap = true, remove = true } -- of a move: shown only if they are refused
@@ -22,7 +23,7 @@ local function readable(key)
   local a, b, c, d = key:byte(1, 4)
   local keys, rest = package.loaded['flotilla.keys'], key:sub(5) -- a spec that has keys of several parts has loaded it
   if keys and keys.head(rest, 1) then rest = keys.text(rest) end
-  rest = rest:gsub('[^ -~]', function(byte) return ('\\x%02x'):format(byte:byte()) end)
+  rest = escaped(rest, '[^ -~]')
   return ('%d:%s'):format(((a * 256 + b) * 256 + c) * 256 + d, #rest > KEY_MAX and rest:sub(1, KEY_MAX) .. '...' or rest)
 end
 
