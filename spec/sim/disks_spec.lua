@@ -7,7 +7,7 @@ describe('a store that has less than a tenth of its disk left', function()
 
   it('gets replicas as long as placement.free_min allows it', function()
     c = small { params = { placement = { free_min = 0.06 } },
-      stores = { { zone = 'a' }, { zone = 'b' }, { zone = 'c' }, { zone = 'a' }, { zone = 'd', capacity = 565000 } } }
+      stores = { { zone = 'a' }, { zone = 'b' }, { zone = 'c' }, { zone = 'a' }, { zone = 'd', capacity = 593000 } } }
     c:load { keys = 20, seconds = 2 }
     c:run(30)
     local store = c:stores()[5]

@@ -55,14 +55,11 @@ end
 
 -- Returns the room that scripts take on a disk: their folder, and the node's copy of its last good ones. It does not
 -- count towards `capacity`, so a spec with a small disk does not depend on the length of the scripts.
--- The copy lacks types/. Released specs count on the spare room that these files gave, so it stays, but does not grow.
+-- The copy lacks types/.
 local function script_bytes(self)
-  local bytes, spare = 1, 0
-  for name, text in pairs(self.scripts) do
-    bytes = bytes + #text
-    if name:find '^types/' then spare = math.min(spare + #text, 27628) else bytes = bytes + #text end
-  end
-  return bytes + spare
+  local bytes = 1
+  for name, text in pairs(self.scripts) do bytes = bytes + (name:find '^types/' and 1 or 2) * #text end
+  return bytes
 end
 
 local function start_node(self, node)
