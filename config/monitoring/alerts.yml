@@ -9,14 +9,12 @@
 groups:
   - name: flotilla
     rules:
-      # Says to which cluster each node belongs; the alerts about a whole cluster need it. Nodes before release 0.7 do not
-      # tell their cluster_id. While a job has such a node, or one `instance` in two clusters, only the labels `job` and
-      # `cluster` count.
+      # Says to which cluster each node belongs; the alerts about a whole cluster need it. While a job has one `instance` in
+      # two clusters, only the labels `job` and `cluster` count.
       - record: flotilla:node
         expr: >
           group by (job, cluster, cluster_id, instance) (
             (flotilla_cluster_info
-              unless on (job, cluster) (flotilla_ready unless ignoring (cluster_id) flotilla_cluster_info)
               unless on (job, cluster) count by (job, cluster, instance) (group by (job, cluster, cluster_id, instance) (flotilla_cluster_info)) > 1)
             or ignoring (cluster_id) flotilla_ready
           )
@@ -36,7 +34,7 @@ groups:
           summary: "Node {{ $labels.instance }} serves nothing."
           help: "Request `/readyz` at {{ $labels.instance }} for the reason. Then fix the clock, the disk or the connection to the other stores. See docs/reference/troubleshooting.md."
       - alert: FlotillaNoPdLeader
-        # Nodes of the first release have only the alias. The leader may be in another job, such as that of its zone.
+        # The leader may be in another job, such as that of its zone.
         expr: sum by (job, cluster, cluster_id) (flotilla_pd_is_leader * on (job, cluster, instance) group_left (cluster_id) flotilla:node) < 1 unless on (cluster_id) (flotilla_cluster_info and ignoring (cluster_id) flotilla_pd_is_leader == 1)
         for: 1m
         labels: { severity: critical }
@@ -53,8 +51,7 @@ groups:
           summary: "{{ $value }} regions have no leader: their keys cannot be read or written."
           help: "`flotilla region check` lists the regions. Start the stores that hold a majority of their replicas. If those are permanently lost, see `flotilla help recover` and docs/guides/quorum-loss.md."
       - alert: FlotillaRegionsDegraded
-        # nodes of earlier releases have only the first metric
-        expr: max by (job, cluster, cluster_id) ((flotilla_pd_regions_degraded - flotilla_pd_regions_in_maintenance or flotilla_pd_regions_degraded) * on (job, cluster, instance) group_left (cluster_id) flotilla:node) > 0
+        expr: max by (job, cluster, cluster_id) ((flotilla_pd_regions_degraded - flotilla_pd_regions_in_maintenance) * on (job, cluster, instance) group_left (cluster_id) flotilla:node) > 0
         for: 15m
         labels: { severity: warning }
         annotations:

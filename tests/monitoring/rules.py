@@ -125,7 +125,6 @@ CASES = [
     Case('', ['NoPdLeader', 'RegionsWithoutLeader'], {**NO_PD_LEADER, LEADER_ID: 0},
          {LEADER_ID: 0}),
     of_cluster('RegionsDegraded', {'pd_regions_degraded': 2, 'pd_regions_in_maintenance': 1}),
-    of_cluster('RegionsDegraded', {'pd_regions_degraded': 2, 'pd_regions_in_maintenance': ''}),
     # The leader changes before the alert has been pending for long enough.
     Case('', ['RegionsDegraded'], {'pd_regions_degraded': '1x12 0x12'},
          {'pd_regions_degraded': '0x12 1x12'}),
@@ -208,7 +207,6 @@ class Setup(NamedTuple):
     """A scrape config. `target` returns the labels for a cluster's name and a node's number."""
     name: str
     target: Callable[[str, int], Labels]
-    tells_id: Callable[[int], bool] = lambda node: True
     is_ambiguous: bool = False
 
 
@@ -217,15 +215,14 @@ SETUPS = [
         'job': 'flotilla', 'instance': f'{name}-{node}'}),
     Setup('the label cluster, and equal names of nodes', lambda name, node: {
         'job': 'flotilla', 'cluster': name, 'instance': f'db{node}', 'zone': f'z{node}'}),
-    Setup('a job for each cluster, during an upgrade from 0.6', lambda name, node: {
-        'job': name, 'instance': f'db{node}'}, tells_id=lambda node: node == 2),
+    Setup('a job for each cluster', lambda name, node: {
+        'job': name, 'instance': f'db{node}'}),
 ]
 ZONES = Setup('a job for each zone', lambda name, node: {
     'job': f'zone{node}', 'instance': f'{name}-{node}'})
 TWINS = Setup('equal names of nodes, and only a label that the rules do not know',
               lambda name, node: {'job': 'flotilla', 'zone': name, 'instance': f'db{node}'},
               is_ambiguous=True)
-RELEASE_6 = SETUPS[0]._replace(name='one cluster of 0.6', tells_id=lambda node: False)
 
 
 def selector(labels: Labels) -> str:
@@ -235,7 +232,7 @@ def selector(labels: Labels) -> str:
 def inputs(setup: Setup, name: str, case: Case) -> List[Dict[str, str]]:
     found = []
     for node, changes in (1, {**PD_LEADER, **case.first}), (2, case.second):
-        info = {f'cluster_info{{cluster_id="{name}"}}': 1 if setup.tells_id(node) else ''}
+        info = {f'cluster_info{{cluster_id="{name}"}}': 1}
         for series, value in {**HEALTHY, **info, **changes}.items():
             metric, _, rest = series.rstrip('}').partition('{')
             prefix = '' if metric in ('up', 'raft_leader_id') else 'flotilla_'
@@ -249,7 +246,7 @@ def inputs(setup: Setup, name: str, case: Case) -> List[Dict[str, str]]:
 def expected(setup: Setup, name: str, case: Case) -> Dict[str, Labels]:
     node = {key: value for key, value in setup.target(name, 1).items() if key != 'zone'}
     cluster = {key: value for key, value in node.items() if key != 'instance'}
-    if setup.tells_id(1) and not setup.is_ambiguous:
+    if not setup.is_ambiguous:
         cluster['cluster_id'] = name
     return {case.node_alert: node, **dict.fromkeys(case.cluster_alerts, cluster)}
 
@@ -308,9 +305,6 @@ def main() -> None:
     test_alerts(alerts, ZONES, [silent({}), silent({}, {LEADER_ID: 0}), of_cluster(
         'RegionsWithoutLeader', {LEADER_ID: 0})._replace(second={LEADER_ID: ''})])
     test_alerts(alerts, TWINS, [silent({}), of_cluster('NamespaceFull', {quota('full'): 1})])
-    test_alerts(alerts, RELEASE_6, [silent({})])
-    test_alerts(alerts, RELEASE_6,
-                [Case('NodeUnreachable', ['NoPdLeader'], {**NO_PD_LEADER, 'up': 0})])
     test_dashboard()
 
 
