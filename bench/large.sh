@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures what an operator does with three large stores: first with release 0.5, then with this version.
+# Measures what an operator does with three large stores: first with the last release, then with this version.
 #
 #   MB=4000 VALUE=1000 bench/large.sh [RELEASED_PROGRAM]
 #
@@ -25,7 +25,7 @@ cd "$(dirname "$0")/.." || exit 2
 need_program
 current=$flotilla released=${1:-} loadgen=$(dirname "$flotilla")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"
-[[ -n $released || ${SIDES:-} = now ]] || build_released 0.5
+[[ -n $released || ${SIDES:-} = now ]] || build_released "$(last_release)"
 mb=${MB:-4000} value=${VALUE:-1000} patience=${PATIENCE:-70} config='storage = { ballast_bytes = 0 },' client=''
 keys=$((mb * 1000000 / (value + 16)))
 tmp=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
@@ -153,7 +153,7 @@ drop() {
         END { printf "%s|drop: the longest write|%.3f|||\n", side, max / 1000 }' "$tmp/writes" >>"$tmp/rows"
 }
 
-for side in ${SIDES:-0.5 now}; do
+for side in ${SIDES:-last now}; do
     flotilla=$released cluster_pids=() cluster_ports=()
     [ "$side" != now ] || flotilla=$current
     cluster_run "$dir" 3 "$config"
@@ -171,14 +171,14 @@ for side in ${SIDES:-0.5 now}; do
     rm -rf "$dir"
 done
 
-echo "| $mb MB | seconds | 0.5 | CPU s/GB | 0.5 | written GB/GB | 0.5 | peak MiB | 0.5 |"
+echo "| $mb MB | seconds | last release | CPU s/GB | last | written GB/GB | last | peak MiB | last |"
 echo '|---|---|---|---|---|---|---|---|---|'
 awk -F'|' '$1 != "now" { for (i = 3; i <= 6; i++) old[$2, i] = $i; next }
     { printf "| %s |", $2; for (i = 3; i <= 6; i++) printf " %s | %s |", $i, old[$2, i]; print "" }' "$tmp/rows"
 awk -F'|' '{ cpu[$1, $2 ~ /^replace/ ? "a copy" : $2 == "back up" ? "a backup" : ""] += $7 }
-    function compare(step, limit) {
-        if (cpu["0.5", step] > 0)
-            printf "%s costs the stores %.2f CPU seconds, %.2f times as many as with 0.5; the limit is %s\n",
-                step, cpu["now", step], cpu["now", step] / cpu["0.5", step], limit
+    function compare(step) {
+        if (cpu["last", step] > 0)
+            printf "%s costs the stores %.2f CPU seconds, %.2f times as many as with the last release\n",
+                step, cpu["now", step], cpu["now", step] / cpu["last", step]
     }
-    END { print ""; compare("a copy", 1.5); compare("a backup", 2.5) }' "$tmp/rows"
+    END { print ""; compare("a copy"); compare("a backup") }' "$tmp/rows"

@@ -2,7 +2,7 @@
 # Measures the commands for repositories on a young and an old one, each with a change file every 3 s and a backup a day.
 # Prints seconds, CPU seconds with those of child processes, and the peak memory of the largest process.
 #
-#   DAYS='1 30' AGAINST=0.6 bench/month.sh      AGAINST is optional: also that release. A day takes 113 MiB in TMPDIR
+#   DAYS='1 30' AGAINST=0.7 bench/month.sh      AGAINST is optional: also that release. A day takes 113 MiB in TMPDIR
 #
 # The standby and `backup follow` run for 15 s without any writes. Repositories older than VERIFY_DAYS are not verified.
 # shellcheck disable=SC2119 # node_start needs no arguments

@@ -98,11 +98,11 @@ regions_part() {
     cluster_stop
 }
 
-# Measures the CPU time of two idle clusters with REGIONS regions, of release 0.4 and of this version, in the same minutes.
+# Measures the CPU time of two idle clusters with REGIONS regions, of the last release and this version, in the same minutes.
 idle_part() {
     local wanted=${REGIONS:-10000} flotilla=$flotilla released name rep old new idle=60
-    has_release 0.4 || { echo "bench: release 0.4 is not in this clone"; return; }
-    build_released 0.4
+    has_release "$(last_release)" || { echo "bench: the last release is not in this clone"; return; }
+    build_released "$(last_release)"
     local -A program=([released]=$released [current]=$flotilla)
     for name in released current; do
         start_cluster $name "${program[$name]}" "$dir/$name" 3
@@ -115,9 +115,9 @@ idle_part() {
         sleep $idle
         echo "$old $(on released all_cpu) $new $(on current all_cpu)" | awk -v seconds=$idle '{
             old = ($2 - $1) / seconds / 3 * 100; new = ($4 - $3) / seconds / 3 * 100
-            printf "a node takes %.2f %% of a core, and %.2f %% in 0.4: %.2f times\n", new, old, new / old }'
+            printf "a node takes %.2f %% of a core, and %.2f %% in the last release: %.2f times\n", new, old, new / old }'
     done
-    echo "regions at the end: $(on current region_check regions), and $(on released region_check regions) in 0.4"
+    echo "regions at the end: $(on current region_check regions), and $(on released region_check regions) in the last release"
     kill_clusters
 }
 
@@ -217,7 +217,7 @@ for part in "${parts[@]}"; do
         regions_part
         ;;
     idle)
-        printf '\n== an idle cluster with many regions, beside release 0.4\n'
+        printf '\n== an idle cluster with many regions, beside the last release\n'
         idle_part
         ;;
     script)

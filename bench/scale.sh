@@ -9,7 +9,7 @@
 # The speed of a shared machine changes, so the clusters take REPS turns (A B B A). A row has their means.
 #
 # Values have 128 bytes, every key exists, and the policies run. RELEASED names the program of the last release; without
-# it, that is built from the history. VERSIONS=now measures only this version, and 'now 0.4' starts it first.
+# it, that is built from the history. VERSIONS=now measures only this version, and 'now last' starts it first.
 set -uo pipefail
 # shellcheck source=../scripts/lib.sh
 . "$(dirname "$0")/../scripts/lib.sh"
@@ -25,10 +25,10 @@ loadgen=$(dirname "$current")/loadgen
 [ -x "$loadgen" ] || die "there is no $loadgen: run make build-all first"
 [ $# -gt 0 ] || set -- regions data
 for part; do [[ $part =~ ^(regions|data)$ ]] || die "unknown part \"$part\" (regions, data)"; done
-read -ra versions <<<"${VERSIONS:-0.4 now}"
-[[ -n $released || ${versions[*]} = now ]] || build_released 0.4
+read -ra versions <<<"${VERSIONS:-last now}"
+[[ -n $released || ${versions[*]} = now ]] || build_released "$(last_release)"
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
-declare -A program=([0.4]=$released [now]=$current)
+declare -A program=([last]=$released [now]=$current)
 trap 'kill_clusters; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM
 
