@@ -34,28 +34,28 @@ changed() {
     done
 }
 
-# amend RELEASE: applies its part of released_differences.txt to `dir`.
+# amend: applies the last release's part of released_differences.txt to `dir`.
 amend() {
     local file command
     while read -r file command; do
-        sed "$command" "$dir/$file" >"$tmp/amended" || die "$1: this fails: $file $command"
-        ! cmp -s "$tmp/amended" "$dir/$file" || die "$1: this changes nothing: $file $command"
+        sed "$command" "$dir/$file" >"$tmp/amended" || die "$last: this fails: $file $command"
+        ! cmp -s "$tmp/amended" "$dir/$file" || die "$last: this changes nothing: $file $command"
         cp "$tmp/amended" "$dir/$file"
-    done < <(sed -n "/^\[$1\]/,/^\[/ { /^[^[#]/p }" tests/upgrade/released_differences.txt)
+    done < <(sed -n "/^\[$last\]/,/^\[/ { /^[^[#]/p }" tests/upgrade/released_differences.txt)
 }
 
-# unpack RELEASE own|today: sets `dir` to a copy of the release, with its own scripts and clients or with today's.
+# unpack own|today: sets `dir` to a copy of the last release, with its own scripts and clients or with today's.
 unpack() {
     # verbs_spec.lua compares the scripts with the node's table of requests.
     local product=(lua client/{include,lua,python/flotilla} pyproject.toml runtime/node/commands/rows.inc)
     product+=(cli/flotilla.bash cli/lua/latencies.lua) # latencies.lua must match today's lua/lib/rules
-    dir=$tmp/$1-$2
+    dir=$tmp/$last-$1
     [ ! -d "$dir" ] || return 0
     mkdir "$dir"
-    git archive "$(commit_of "$1")" | tar -x -C "$dir" || die "no copy of $1"
-    if [ "$2" = today ]; then
+    git archive "$(commit_of "$last")" | tar -x -C "$dir" || die "no copy of $last"
+    if [ "$1" = today ]; then
         find "${product[@]/#/$dir/}" -type f ! -name README.md -delete 2>/dev/null # specs run a README's examples
         tar -c --exclude README.md "${product[@]}" | tar -x -C "$dir" || die "no copy of today's scripts"
     fi
-    amend "$1"
+    amend
 }

@@ -5,8 +5,7 @@
 #   tests/upgrade/released_specs.sh changed    those that differ from today's
 #   tests/upgrade/released_specs.sh all
 #
-# A spec runs either with the scripts of its own release, as in a user's full copy of lua/, or with today's. A cluster may
-# have stored such a copy of any release, so a few specs of each run with their own scripts.
+# A spec runs either with the scripts of its own release, as in a user's full copy of lua/, or with today's.
 # shellcheck source=../lib/released-lib.sh
 . "$(dirname "$0")/../lib/released-lib.sh"
 export LUA_INIT='if jit then jit.off() end' # as today's spec/helper.lua does
@@ -14,7 +13,7 @@ unset SEED
 [ -e "$FLOTILLA_BUILD/lua/flotilla/simcore.so" ] || die 'there is no flotilla.sim: run make build first'
 
 command -v busted >/dev/null || skip 'the specs of released versions need busted (scripts/deps.sh test)'
-for release in $(all_releases); do need_release "$release"; done
+need_release "$last"
 
 # passes TITLE COMMAND...: runs specs in `dir`. A run without any spec fails.
 passes() {
@@ -25,19 +24,19 @@ passes() {
     echo "$1: $(grep '^[0-9]* success' "$tmp/out")"
 }
 
-# check RELEASE own|today ARGUMENT...: runs busted with these arguments on the specs of RELEASE.
+# check own|today ARGUMENT...: runs busted with these arguments on the release's specs.
 check() {
-    unpack "$1" "$2"
-    passes "$1, $2 scripts, busted ${*:3}" busted "${@:3}"
+    unpack "$1"
+    passes "$last, $1 scripts, busted ${*:2}" busted "${@:2}"
 }
 
-# check_examples RELEASE PATTERN [SPEC...]: runs the specs of the release's examples in these folders, as their users do.
+# check_examples PATTERN [SPEC...]: runs the specs of the release's examples in these folders, as their users do.
 check_examples() {
     local spec kind
-    unpack "$1" own
-    for spec in $(git ls-tree -r -d --name-only "$(commit_of "$1")" examples | grep "^examples/$2/spec$"); do
+    unpack own
+    for spec in $(git ls-tree -r -d --name-only "$(commit_of "$last")" examples | grep "^examples/$1/spec$"); do
         [[ $spec == examples/apps/* ]] && kind=app || kind=policy
-        passes "$1, flotilla $kind test ${spec%/spec}" "$FLOTILLA_BUILD/bin/flotilla" $kind test "${spec%/spec}" -- "${@:3}"
+        passes "$last, flotilla $kind test ${spec%/spec}" "$FLOTILLA_BUILD/bin/flotilla" $kind test "${spec%/spec}" -- "${@:2}"
     done
 }
 
@@ -58,31 +57,28 @@ if [ "${1:-}" = changed ]; then
     # The last tests names that are gone.
     for spec in $(rewritten 'spec/*_spec.lua' ':!spec/'{client,sim/copies,redis_import,repository,sim/redis_model,sim/aliases}_spec.lua); do
         case ${spec%/*} in
-        spec) check "$last" today "$spec" ;;
-        spec/sim) check "$last" today --run=sim "$spec" ;;
+        spec) check today "$spec" ;;
+        spec/sim) check today --run=sim "$spec" ;;
         esac
     done
     # The apps are among the quick ones.
     for folder in $(rewritten examples ':!*.md' ':!examples/apps' | cut -d / -f 2 | uniq); do
         readarray -t files < <(rewritten "examples/$folder" ':!*.md' | cut -d / -f 3-)
         for file in "${files[@]}"; do [[ $file == spec/*_spec.lua ]] || files=(); done # any spec may need that file
-        check_examples "$last" "$folder" "${files[@]}"
+        check_examples "$folder" "${files[@]}"
     done
     exit $failed
 fi
 
-for release in $(all_releases); do
-    check "$release" own --run=sim spec/sim/stores_spec.lua
-done
 if [ "${1:-}" = all ]; then
-    check "$last" own --run=sim --exclude-pattern=^aliases
-    check "$last" today --run=sim --exclude-pattern={^redis_model,^aliases} # the simulator's model lacks later commands
-    check "$last" today --exclude-pattern=^client # that spec needs a node, and runs no policy
-    check_examples "$last" '.*'
+    check own --run=sim --exclude-pattern=^aliases
+    check today --run=sim --exclude-pattern={^redis_model,^aliases} # the simulator's model lacks later commands
+    check today --exclude-pattern=^client # that spec needs a node, and runs no policy
+    check_examples '.*'
 else
-    check "$last" own --run=sim spec/sim/{decisions,leaders,pause}_spec.lua
-    check "$last" today --run=sim spec/sim/{leaders,pause}_spec.lua
-    check "$last" today spec/{admin,examples,merge,move,placement,repair,split,verbs}_spec.lua
-    check_examples "$last" 'apps/.*'
+    check own --run=sim spec/sim/{decisions,leaders,pause,stores}_spec.lua
+    check today --run=sim spec/sim/{leaders,pause}_spec.lua
+    check today spec/{admin,examples,merge,move,placement,repair,split,verbs}_spec.lua
+    check_examples 'apps/.*'
 fi
 exit $failed

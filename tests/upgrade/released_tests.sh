@@ -48,7 +48,7 @@ tests=(
 check() {
     local command=("$2") began=$SECONDS result
     [[ $2 != *.lua ]] || command=(busted "$2")
-    unpack "$last" "$1"
+    unpack "$1"
     (cd "$dir" && "${command[@]}") >"$tmp/out" 2>&1 </dev/null
     case $? in
     0) result=passed ;;
