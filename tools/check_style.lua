@@ -195,8 +195,8 @@ local exceptions = {
   ['wi' .. 'sh'] = { '^proto/', '^docs/reference/wire', '^CHANGELOG' },
   ['boo' .. 'ts'] = { '^proto/', '^docs/reference/wire', '^runtime/storage/testing/fixture%.h$', '/snapshot/damage_test%.c$',
     '%.pb%.go$' },
-  ['unw' .. 'ell'] = { '^docs/reference/own%-policy', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$' },
-  ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/reference/own%-policy', '^docs/internals/traps',
+  ['unw' .. 'ell'] = { '^CHANGELOG', '^runtime/script/policy/filter%.c$', '^runtime/script/policy/view_test%.c$', '/policy_check%.sh$' },
+  ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^CHANGELOG', '^docs/internals/traps', '^lua/lib/bor', '/policy_check%.sh$',
     '^runtime/storage/apply/sessions_test%.c$', '^runtime/script/policy/sources%.c$' },
 }
 
@@ -299,7 +299,6 @@ local function anchors_of(text)
   for heading in ('\n' .. text:gsub('\n```.-\n```', '')):gmatch '\n#+ ([^\n]*)' do
     anchors[heading:lower():gsub('[^%w_ -]', ''):gsub(' ', '-')] = true
   end
-  for id in text:gmatch '<a id="(.-)">' do anchors[id] = true end
   return anchors
 end
 

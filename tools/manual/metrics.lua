@@ -35,7 +35,6 @@ local NOTES = {
     .. 'clients away, or `undetermined` if the outcome of a command is unknown.',
   flotilla_oldest_comparison_seconds = 'About a day is normal. A new leader assumes a random age of less than a day.',
   flotilla_snapshots_unconfirmed_total = 'These copies are Raft snapshots.',
-  flotilla_stray_keys_total = 'This applies once all stores run this version.',
   flotilla_txn_resolved_total = 'This happens, for example, after the loss of a node.',
   flotilla_procedure_runs_total = 'A call runs again after a wait, a lock or a conflict, and when it leaves its batch.',
   flotilla_log_sync_running_seconds = 'After 1 s, a leader transfers leadership to a store that has written more. After 5 s, the '
