@@ -19,7 +19,8 @@ static const char field_names[] =
     "has_function origin address state labels flags maintenance_ms last_heartbeat_ms capacity_bytes "
     "available_bytes cpu sync_ms text start_key leader voters learners bytes keys middle_key age_ms "
     "cooldown_ms forced from to to_learner reads_per_s writes_per_s read_bytes_per_s "
-    "write_bytes_per_s request_zones samples regions round_trips_ms cpu_ms_per_s without_leases ";
+    "write_bytes_per_s request_zones samples regions round_trips_ms cpu_ms_per_s without_leases "
+    "overhead_bytes tombstone_bytes ";
 
 /* `words`: each is followed by a space. */
 static bool is_one_of(struct bytes word, const char *words)
