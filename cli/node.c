@@ -200,6 +200,7 @@ static int run_start(struct cli *cli, int argc, char **argv)
     int code = read_config(cli, &config);
     config.accept_panic = cli_given(cli, "accept-panic") != NULL;
     config.accept_loss = cli_given(cli, "accept-loss") != NULL;
+    config.migrate = cli_given(cli, "migrate") != NULL;
     if (code == CLI_OK && config.init.if_safe)
         code = config.machine.stores > 1 ? initialise_in_child(cli, &config)
                                          : initialise(cli, config, cli->err);
@@ -227,6 +228,8 @@ static const struct cli_option start_options[] = {
       "start although the last run ended in a failed write, and remove the file PANIC" },
     { "accept-loss", 0, NULL,
       "give up the keys that a damaged file has cost, where no replica is whole" },
+    { "migrate", 0, NULL,
+      "convert a store from before cluster version 7, after all nodes were stopped" },
     { 0 },
 };
 
@@ -279,9 +282,12 @@ const struct cli_command cli_node_commands[] = {
           "A file that is missing or cannot be read is given up only if other stores are intact, or if you create the file\n"
           "SALVAGE_NOW in the data directory. Otherwise a start that needs it exits with 1.\n"
           "\n"
+          "A store from before cluster version 7 migrates by itself if it is the only one of its cluster. Any other is refused,\n"
+          "and stays as it is: upgrade through release 0.7, or stop all nodes and use --migrate. Only a backup undoes that.\n"
+          "\n"
           "Exit codes: 0 stopped as asked; 1 no memory, threads, disk space or valid certificates at the start; 2 a mistake in\n"
-          "the command line or the config; 3 the store was refused (missing, in use, damaged, or PANIC); 4 an address is in\n"
-          "use; 5 a write failed.\n",
+          "the command line or the config; 3 the store was refused (missing, in use, too old, damaged, or PANIC); 4 an address\n"
+          "is in use; 5 a write failed.\n",
       .examples = "flotilla start --config config/dev.lua\n"
                   "flotilla start --config /etc/flotilla/node.lua --accept-panic\n"
                   "flotilla start --data-dir data --init-if-safe --log-level debug\n",

@@ -28,6 +28,9 @@ need_program() {
     [ -x "$flotilla" ] || die "there is no $flotilla: run make build first (or set FLOTILLA)"
 }
 
+# Prints the newest cluster version of today's program.
+storage_version() { grep -oP ' STORAGE_VERSION = \K[0-9]+' "$project_root/runtime/storage/store/store.h"; }
+
 # The releases of releases.txt, such as 0.1. commit_of also accepts a commit, and prints it unchanged.
 all_releases() { awk '/^[0-9]/ { print $1 }' "$project_root/releases.txt"; }
 last_release() { all_releases | tail -1; }

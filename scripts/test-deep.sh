@@ -135,19 +135,9 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
     run_kind upgrades 1 tests/upgrade/gate-upgrade.sh
     run_kind upgrades 1 tests/upgrade/gate-upgrade-users.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-rules.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-calls.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-http.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-copies.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-backup.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-confirm.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-tables.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-gateway.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-hosts.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-top.sh
     run_kind upgrades 1 tests/upgrade/gate-upgrade-follow.sh
-    run_kind upgrades 1 tests/upgrade/gate-upgrade-standby.sh
     run_kind upgrades 1 tests/upgrade/gate-upgrade-defaults.sh
+    run_kind upgrades 1 tests/isolated.sh tests/upgrade/gate-upgrade-unfinalized.sh
     run_kind upgrades 1 tests/upgrade/package-upgrade.sh
     run_kind upgrades 1 tests/upgrade/answers.sh
     run_kind upgrade-kills 2 tests/upgrade/gate-upgrade-killed.sh 2

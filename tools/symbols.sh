@@ -15,7 +15,7 @@ say() {
     findings=$((findings + 1))
 }
 
-layers="base env wire raft storage region net pd script node sim_world"
+layers="base env wire raft storage region net pd migrate script node sim_world"
 # functions that a layer may use only through env
 system_functions='^(open|openat|creat|read|pread|pread64|write|pwrite|pwrite64|pwritev|pwritev64|fsync|fdatasync|rename|unlink|mkdir|opendir|socket|connect|accept|bind|listen|send|recv|sendto|recvfrom|time|gettimeofday|clock_gettime|nanosleep|usleep|sleep|rand|random|srand|getrandom|arc4random|pthread_create|pthread_mutex_lock|pthread_cond_wait|fork|poll|select|epoll_wait|signal|sigaction)$'
 
@@ -33,6 +33,7 @@ for layer in $layers; do
         node/http.c.o/*) ;;            # libmicrohttpd has a thread of its own, outside of env
         node/conn.c.o/recv) ;;         # peeks at libmicrohttpd's sockets
         node/conn.c.o/send) ;;         # refuses a request on one of them
+        migrate/permissions.c.o/*) ;;  # changes the modes of RocksDB's files
         node/main.c.o/*) ;;            # handles signals and other matters of the whole process
         node/service.c.o/*) ;;         # tells the service manager about the process
         node/supervisor.c.o/*) ;;      # starts the processes of nodes, and has no node or env itself

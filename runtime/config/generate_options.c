@@ -182,9 +182,10 @@ int main(int argc, char **argv)
     fprintf(
         out,
         "    struct config_member member; /* no option */\n"
-        "    /* These two are flags of the command line, not options of a config file. */\n"
+        "    /* These are flags of the command line, not options of a config file. */\n"
         "    bool accept_panic; /* `flotilla start` starts despite a panic mark */\n"
         "    bool accept_loss;  /* it gives up the keys that damage has cost */\n"
+        "    bool migrate;      /* it migrates old data, although the cluster has other stores */\n"
         "    char join_token[128]; /* `flotilla init` joins a cluster with this token; \"\": there "
         "is no token */\n};\n\n#define CONFIG_OPTIONS(OPTION)");
     print_option_list(out, "", schema, defaults);

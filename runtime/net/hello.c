@@ -21,7 +21,7 @@ enum { PROTOCOL_MIN = 1, PROTOCOL_MAX = 1, IDENTITY_SHOWN = 64 };
 /* The fields of a HelloRequest (proto/adminpb.proto). */
 struct hello {
     uint64_t protocol_min, protocol_max;
-    uint64_t features, node_id, incarnation;
+    uint64_t features, node_id, incarnation, version;
     struct bytes cluster_id, identity, starts, address, zone, directories;
 };
 
@@ -52,6 +52,8 @@ static err_t hello_read(struct bytes body, struct hello *ret)
             h.zone = f.bytes;
         else if (f.number == PB_HELLO_REQUEST_DIRECTORIES && f.type == PB_BYTES)
             h.directories = f.bytes;
+        else if (f.number == PB_HELLO_REQUEST_VERSION && f.type == PB_VARINT)
+            h.version = f.value;
     }
     if (body.len != 0)
         return ERR_CORRUPTION;
@@ -70,11 +72,13 @@ static const char *hex(struct bytes id, char out[36])
 static err_t check_store(const struct net_conn *c, const struct hello *h, char *why, size_t size)
 {
     const struct net_server *s = c->server;
-    struct net_store_hello store = { h->node_id, h->incarnation, h->starts, h->address,
-                                     h->directories };
+    struct net_store_hello store = { h->node_id,     h->incarnation, h->starts,  h->address,
+                                     h->directories, h->version,     h->identity };
     struct err e = { 0 };
     if (c->gateway)
-        store = (struct net_store_hello){ .directories = h->directories };
+        store = (struct net_store_hello){ .directories = h->directories,
+                                          .version = h->version,
+                                          .identity = h->identity };
     if (h->cluster_id.len == 0)
         snprintf(why, size, "store %llu does not say to which cluster it belongs",
                  (unsigned long long)h->node_id);
@@ -157,8 +161,8 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
     struct net_server *s = c->server;
     const struct net_limits *l = &s->limits;
     struct buf body = { 0 };
-    /* 75 bytes are enough for the numbers, tags and lengths that are written below */
-    size_t size = 75 + s->cluster_id.len + s->identity.len;
+    /* 81 bytes are enough for the numbers, tags and lengths that are written below */
+    size_t size = 81 + s->cluster_id.len + s->identity.len;
     if (net_status_append(&body, rc, why, 0) != ERR_OK || buf_reserve(&body, size) == NULL) {
         buf_free(&body);
         net_conn_close(c);
@@ -174,6 +178,7 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
     pb_put_u64(&at, PB_HELLO_RESPONSE_FRAME_MAX, is_store ? NET_FRAME_MAX : l->frame_max);
     pb_put_u64(&at, PB_HELLO_RESPONSE_INFLIGHT_MAX, l->inflight_max);
     pb_put_u64(&at, PB_HELLO_RESPONSE_IDLE_MS, l->idle_ms);
+    pb_put_u64(&at, PB_HELLO_RESPONSE_VERSION, is_store ? s->version : 0);
     if (s->clock != NULL)
         pb_put_fixed64(&at, PB_HELLO_RESPONSE_HLC, s->clock(s->clock_user));
     body.len = (size_t)(at - body.data);

@@ -166,6 +166,7 @@ struct net_server {
     struct buf cluster_id, identity;
     struct net_zone zone;
     uint64_t node_id;
+    uint32_t version;
     bool (*admit)(void *user, const struct env_peer *peer);
     void *admit_user;
     err_t (*check_peer)(void *user, const struct env_peer *peer, uint64_t store, struct err *e);

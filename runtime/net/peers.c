@@ -705,6 +705,8 @@ err_t net_peers_open(struct env *env, struct logger *log, const struct net_peers
     p->uses_relays = config->uses_relays;
     p->node_id = config->node_id;
     p->incarnation = config->incarnation;
+    p->version = config->version;
+    p->check_program = config->check_program;
     p->unreachable = config->unreachable;
     p->refused = config->refused;
     p->tls_refusal = config->tls_refusal;

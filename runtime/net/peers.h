@@ -79,6 +79,7 @@ struct net_peers_config {
     /* this store's start history, encoded (storage/start_history.h); copied; empty: not sent */
     struct bytes starts;
     const char *identity; /* "flotilla/0.1.0" */
+    uint32_t version;     /* the newest cluster version that this program knows */
     struct net_peers_limits limits;
     const bool
         *uses_relays; /* while true, calls and messages may go through other stores; NULL: never */
@@ -89,6 +90,10 @@ struct net_peers_config {
     /* Called when `store` refuses this node, with the code and text of its Status; `why` is borrowed. The callback must
      * not remove this store or change its address. */
     void (*refused)(void *user, uint64_t store, err_t rc, struct bytes why);
+    /* Checks the program of a store that has answered the hello; `version` 0: it has sent none. After an error the
+     * connection is closed, and `refused` is not called. NULL: all are accepted. */
+    err_t (*check_program)(void *user, uint64_t store, uint64_t version, struct bytes identity,
+                           struct err *e);
     /* Returns why the last TLS handshake has failed, for net_peer_status.why; "": not known. NULL is allowed. */
     const char *(*tls_refusal)(void *user);
     /* Appends HelloRequest.directories (proto/adminpb.proto), for each hello anew. NULL is allowed. */

@@ -171,6 +171,7 @@ static void send_hello(struct peers_conn *c)
         p->put_directories(p->user, &directories);
     pb_append_bytes(&f->body, PB_HELLO_REQUEST_DIRECTORIES, buf_bytes(&directories));
     buf_free(&directories);
+    pb_append_u64(&f->body, PB_HELLO_REQUEST_VERSION, p->version);
     write_frame(c, f);
 }
 
@@ -199,8 +200,8 @@ static void record_round_trip(struct peers_conn *c, uint64_t sent_at)
 struct hello {
     struct net_status status;
     bool has_status;
-    uint64_t protocol, node_id, features, frame_max, idle_ms;
-    struct bytes cluster_id;
+    uint64_t protocol, node_id, features, frame_max, idle_ms, version;
+    struct bytes cluster_id, identity;
 };
 
 static bool hello_read(struct bytes in, struct hello *h)
@@ -214,12 +215,15 @@ static bool hello_read(struct bytes in, struct hello *h)
             h->has_status = true;
         } else if (f.number == PB_HELLO_RESPONSE_CLUSTER_ID && f.type == PB_BYTES) {
             h->cluster_id = f.bytes;
+        } else if (f.number == PB_HELLO_RESPONSE_IDENTITY && f.type == PB_BYTES) {
+            h->identity = f.bytes;
         } else if (f.type == PB_VARINT) {
             uint64_t *to = f.number == PB_HELLO_RESPONSE_PROTOCOL    ? &h->protocol
                            : f.number == PB_HELLO_RESPONSE_NODE_ID   ? &h->node_id
                            : f.number == PB_HELLO_RESPONSE_FEATURES  ? &h->features
                            : f.number == PB_HELLO_RESPONSE_FRAME_MAX ? &h->frame_max
                            : f.number == PB_HELLO_RESPONSE_IDLE_MS   ? &h->idle_ms
+                           : f.number == PB_HELLO_RESPONSE_VERSION   ? &h->version
                                                                      : NULL;
             if (to != NULL)
                 *to = f.value;
@@ -256,6 +260,13 @@ static bool is_intended_store(struct peers_conn *c, const struct hello *h)
     }
     bool is_it = same_cluster && h->node_id == s->id;
     s->has_refused = is_it && h->status.code != ERR_OK && h->status.code != ERR_UNAVAILABLE;
+    struct err e = { 0 };
+    if (is_it && p->check_program != NULL &&
+        p->check_program(p->user, s->id, h->version, h->identity, &e) != ERR_OK) {
+        s->has_refused = true;
+        snprintf(s->why, sizeof s->why, "%s", e.msg);
+        return false;
+    }
     if (h->status.code != ERR_OK) {
         snprintf(s->why, sizeof s->why, "it refuses us: %s", printable(h->status.message, text));
         if (p->refused != NULL && is_it)

@@ -147,6 +147,9 @@ struct net_peers {
     struct net_peers_limits limits;
     struct buf cluster_id, identity, starts, address;
     uint64_t node_id, incarnation;
+    uint32_t version;
+    err_t (*check_program)(void *user, uint64_t store, uint64_t version, struct bytes identity,
+                           struct err *e);
     void (*unreachable)(void *user, uint64_t store);
     void (*refused)(void *user, uint64_t store, err_t rc, struct bytes why);
     const char *(*tls_refusal)(void *user);

@@ -106,6 +106,8 @@ struct net_store_hello {
     struct bytes starts; /* its start history (storage/start_history.h) */
     struct bytes address;
     struct bytes directories; /* as in net_peers_config */
+    uint64_t version;         /* likewise; 0: it has sent none */
+    struct bytes identity;
 };
 
 struct net_server_config {
@@ -118,6 +120,7 @@ struct net_server_config {
     struct bytes cluster_id;
     uint64_t node_id;
     const char *identity; /* program and version, for example "flotilla/0.1.0" */
+    uint32_t version;     /* as in net_peers_config */
     struct bytes zone;    /* of clients that name none (zone.h); copied */
     /* Returns false to refuse a peer as soon as it has connected, before its hello. NULL: everybody is accepted. */
     bool (*admit)(void *user, const struct env_peer *peer);
@@ -140,7 +143,8 @@ struct net_server_config {
     /* Called with `authorize_user` at a client's hello. An error refuses it. NULL: all are accepted. */
     err_t (*check_user)(void *user, struct bytes name, struct err *e);
     /* Checks a store that sends a hello. Any code but ERR_OK refuses the store, with the text of `e`. Of a peer with a
-     * gateway certificate it gets only `directories`, and `store` is 0. NULL: all stores are accepted. */
+     * gateway certificate it gets only `directories`, `version` and `identity`, and `store` is 0. NULL: all stores are
+     * accepted. */
     err_t (*check_store)(void *user, const struct net_store_hello *hello, struct err *e);
     void *check_store_user;
     /* Handles a push from a store, never from a gateway; `body` is borrowed until the callback returns. Any code but

@@ -413,6 +413,7 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->handlers = config->handlers;
     s->handler_count = config->handler_count;
     s->node_id = config->node_id;
+    s->version = config->version;
     net_zone_set(&s->zone, config->zone);
     s->admit = config->admit;
     s->admit_user = config->admit_user;

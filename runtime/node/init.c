@@ -46,6 +46,7 @@ struct storage_config node_storage_config(const struct node_options *o)
         .applies_change = o->applies_change,
         .user = o->user,
         .has_other_replicas = region_meta_has_other_replicas,
+        .migrates = o->migrates,
         .accept_panic = o->config->accept_panic,
         .log = o->log,
     };
@@ -167,7 +168,7 @@ static err_t init_joined_store(const struct node_join_init *j, struct err *e)
     const struct node_options *o = &j->options;
     /* The new store gets the same `min_version` as the other stores. So it can go back to the previous version of the
      * program as long as they can. */
-    uint32_t version = j->join->version != 0 ? j->join->version : PD_VERSION_FIRST;
+    uint32_t version = j->join->version > PD_VERSION_FLOOR ? j->join->version : PD_VERSION_FLOOR;
     if (version > STORAGE_VERSION)
         version = STORAGE_VERSION;
     struct storage_ident ident = { .store_id = j->join->store_id,
@@ -202,7 +203,6 @@ void node_init_join(struct node_join_init *j)
     const struct config *c = j->options.config;
     *join = (struct node_join){ .addresses = c->cluster.join,
                                 .expected_cluster = c->member.joins ? c->member.cluster_id : NULL,
-                                .needs_version = c->member.joins ? PD_VERSION_MACHINES : 0,
                                 .token = j->token,
                                 .name = c->advertise_address[0] != 0 ? c->advertise_address
                                                                      : c->address,

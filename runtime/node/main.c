@@ -2,7 +2,6 @@
  * machine.c and cgroup.c choose libuv. */
 #include "node/main.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -27,6 +26,7 @@
 #include "config/founding.h"
 #include "empty.h"
 #include "init.h"
+#include "migrate/migrate.h"
 #include "node/cgroup.h"
 #include "node/evidence.h"
 #include "node/node.h"
@@ -51,6 +51,7 @@ struct process {
     const struct tls_token *token; /* with which the node joins a cluster; NULL: none */
     bool initialises;              /* the process creates the store, and does not run it */
     bool is_restart;               /* the node has served in this process before */
+    bool migrates;                 /* the decision of migrate.h */
     bool founds;                   /* the decision of empty.h */
     bool renews_certificates;      /* the certificates in data_dir are used and renewed */
     uint64_t descriptors;          /* how many files this process may open */
@@ -301,6 +302,7 @@ static struct node_options make_options(struct process *p)
                                   .config = p->config,
                                   .version = FLOTILLA_VERSION,
                                   .commit = p->commit,
+                                  .migrates = p->migrates,
                                   .descriptors = p->descriptors,
                                   .tls = p->tls,
                                   .cores = (cores + stores - 1) / stores,
@@ -502,24 +504,6 @@ static void choose_page_size(const struct config *c)
         (void)prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L);
 }
 
-/* Takes away the permission of other users to read RocksDB's files. Earlier versions gave it, and some of these files
- * are never replaced. */
-static void make_database_private(const struct config *c)
-{
-    char path[CONFIG_PATH_MAX + 16];
-    snprintf(path, sizeof path, "%s/db", c->data_dir);
-    DIR *dir = opendir(path);
-    if (dir == NULL)
-        return;
-    for (struct dirent *d; (d = readdir(dir)) != NULL;) {
-        struct stat st;
-        if (fstatat(dirfd(dir), d->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode) &&
-            (st.st_mode & 077) != 0)
-            (void)fchmodat(dirfd(dir), d->d_name, st.st_mode & 0700, 0);
-    }
-    closedir(dir);
-}
-
 /* After a crash, stamps continue from a bound that was saved ahead of the clock (base/hlc.h). They would make keys
  * expire early on all stores, so the event loop starts only when the clock has caught up. */
 static void wait_for_stamps(const struct process *p)
@@ -567,7 +551,9 @@ static int run(struct process *p, FILE *ready)
     choose_page_size(p->config);
     if (check_encryption(p, &e) != ERR_OK)
         return fail(p, e.code == ERR_UNAVAILABLE ? NODE_EXIT_FAILED : NODE_EXIT_USAGE, &e);
-    make_database_private(p->config);
+    migrate_make_private(p->config->data_dir);
+    if (p->migrates)
+        logger_info(p->log, "migrating the store: earlier releases will not open it any more");
     enum node_exit code = NODE_EXIT_FAILED;
     struct node_options o = make_options(p);
     /* Installed before node_open(): a SIGHUP that arrives while the node opens is handled afterwards. It must not be
@@ -647,6 +633,17 @@ err_t node_main_check_owner(const struct config *c, struct err *e)
                    c->data_dir, user, user);
 }
 
+/* Refuses data that is too old, before anything in its directory changes. With init.if_safe, a start calls
+ * node_init_main() first. */
+static err_t check_data(struct process *p, struct err *e)
+{
+    const struct config *c = p->config;
+    struct migrate_start start = { c->data_dir, config_is_gateway(c), c->migrate };
+    return p->is_restart || (p->initialises && !c->init.if_safe)
+               ? ERR_OK
+               : migrate_decide(p->env, &start, &p->migrates, e);
+}
+
 /* Opens the env, the log and TLS, calls `body`, and closes all but the log. Returns the exit code. */
 static int run_in_world(struct process *p, int (*body)(struct process *p, FILE *out), FILE *out)
 {
@@ -665,6 +662,10 @@ static int run_in_world(struct process *p, int (*body)(struct process *p, FILE *
     if (world_open(&p->world, &e) != ERR_OK)
         return fail(p, NODE_EXIT_FAILED, &e);
     p->env = world_env(p->world);
+    if ((rc = check_data(p, &e)) != ERR_OK) {
+        world_close(p->world);
+        return fail(p, err_is_shortage(rc) ? NODE_EXIT_FAILED : NODE_EXIT_STORE, &e);
+    }
     p->token = config->join_token[0] != 0 ? &token : NULL;
     bool opened = log_start(p, &e) == ERR_OK && open_tls(p, &e) == ERR_OK;
     int code = opened ? body(p, out)

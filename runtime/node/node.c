@@ -550,6 +550,7 @@ static err_t open_server(struct node *n, struct err *e)
         .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
         .node_id = n->node_id,
         .identity = n->identity,
+        .version = STORAGE_VERSION,
         .zone = net_zone_name(&n->zone),
         .check_peer = check_peer,
         .check_peer_user = n,

@@ -53,6 +53,7 @@ struct node_options {
      * only to IP addresses. NULL: the address is used unchanged. */
     err_t (*numeric)(const char *address, char ret[128], struct err *e);
     uint64_t (*resident_bytes)(void); /* of the process, as jemalloc counts them. May be NULL */
+    bool migrates;                    /* as in storage_config */
     bool without_scripts;             /* no Lua, no policies, no console: for simulations */
     const bool *uses_relays;          /* as in net_peers_config, for simulations; NULL: always */
     /* Called with each batch of Raft messages that the node sends. May be NULL. Simulations check the votes in it. */

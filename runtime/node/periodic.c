@@ -6,6 +6,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "cluster/founding.h"
+#include "cluster/other_stores.h"
 #include "http/http.h"
 #include "node/evidence.h"
 #include "monitoring/top.h"
@@ -71,6 +72,7 @@ static void publish_fired(struct env_timer *timer)
     n->usage.p99_ms = node_latency_p99_ms(&p->latency, node_wall_ms(n));
     count_region_problems(n);
     node_founding_tick(n);
+    node_stores_tick(n);
     node_misuse_tick(n);
     node_evidence_tick(p->evidence);
     procedure_stats_tick(p->procedure_stats, p->apps);

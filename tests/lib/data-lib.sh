@@ -2,11 +2,15 @@
 # after setup.sh. The stores have recorded their addresses, so the ports are fixed.
 #
 #   unpack_nodes ARCHIVE   replaces the folder $nodes. Each NAME.lua there is the config of a node
-#   start_nodes [NAME]...  starts these nodes, or all, with $f, and points FLOTILLA_ENDPOINT at them
+#   start_nodes [NAME]...  starts these nodes, or all, with $f, and points FLOTILLA_ENDPOINT at them. Each gets
+#                          $start_option, if that is set
 #   stop_nodes [SIGNAL]    ends them, by default with SIGTERM; fails unless all exit with 0
 # shellcheck shell=bash disable=SC2154,SC2034
 data=$PWD/tests/upgrade/data nodes=$tmp/nodes node_pids=()
+current_version=$(storage_version)
 python=$(python3 -c 'import sys; print(sys.executable)') # a wrapper would cost more than each use
+# Where tests/isolated.sh gets no network namespace, these tests take turns.
+exec {ports}</proc/self/ns/net && flock "$ports"
 
 clean_up() { stop_nodes KILL; }
 
@@ -23,7 +27,7 @@ start_nodes() {
     export FLOTILLA_ENDPOINT=
     for name in "${names[@]}"; do
         : >"$tmp/$name.ready"
-        env -C "$nodes" "$f" start --config "$name.lua" >"$tmp/$name.ready" 2>>"$tmp/$name.log" &
+        env -C "$nodes" "$f" start --config "$name.lua" ${start_option:+"$start_option"} >"$tmp/$name.ready" 2>>"$tmp/$name.log" &
         node_pids+=($!)
         soon is_ready_or_gone "$name" $!
         grep -q '^ready' "$tmp/$name.ready" || die "$about: the node $name does not start: $(tail -5 "$tmp/$name.log")"
@@ -50,6 +54,8 @@ start_empty_node() {
     start_nodes one
     until_does "$f" store list
 }
+
+cluster_version() { "$f" status -o json | jq -r .cluster_version; }
 
 # soon COMMAND...: repeats the command until it succeeds, up to 300 times. Unlike until_does, it only returns the result.
 soon() {

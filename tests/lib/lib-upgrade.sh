@@ -4,14 +4,13 @@
 #
 #   replace PROGRAM NODE NAME    restarts a node with another program, while clients work and regions change
 #   upgrade_compare_replicas     exits the script unless the replicas of every region have the same rows
-#   upgrade_check_logs FILE...   exits the script if a log has an error, except for $upgrade_misplaced_keys
+#   upgrade_check_logs FILE...   exits the script if a log has an error
 # shellcheck shell=bash disable=SC2034 # the gates use $current
 # shellcheck source=gate.sh
 . "$(dirname "${BASH_SOURCE[0]}")/gate.sh"
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 current=$flotilla
-current_version=$(sed -n 's/.* STORAGE_VERSION = \([0-9]*\) .*/\1/p' "$root/runtime/storage/store/store.h")
-[ -n "$current_version" ] || die 'store.h has no STORAGE_VERSION'
+current_version=$(storage_version) || die 'store.h has no STORAGE_VERSION'
 export FLOTILLA_LIBRARY=${FLOTILLA_LIBRARY:-$root/build/release/lib/libflotilla.so}
 [ -r "$FLOTILLA_LIBRARY" ] || die "there is no $FLOTILLA_LIBRARY: run make build first (or set FLOTILLA_LIBRARY)"
 
@@ -24,14 +23,7 @@ upgrade_leave() {
 }
 trap upgrade_leave EXIT
 
-# A released leader can propose such entries when a region is split under load, and this version must apply them as the
-# released one does. So the line is only printed. If the entries have done harm, the checks of the rows fail.
-upgrade_misplaced_keys='log entries have changed keys of another region'
-
-upgrade_check_logs() {
-    grep -H "$upgrade_misplaced_keys" "$@"
-    ! grep -H 'level=error' "$@" | grep -v "$upgrade_misplaced_keys" || die 'a node reports an error'
-}
+upgrade_check_logs() { ! grep -H 'level=error' "$@" || die 'a node reports an error'; }
 
 # The stores compare their replicas only once a day, so the gates read the replicas themselves.
 upgrade_compare_replicas() {
@@ -68,16 +60,9 @@ change_regions() {
     done >/dev/null 2>&1
 }
 
-# leads_nothing STORE: succeeds if the store leads no region.
-leads_nothing() {
-    "$flotilla" region list -o json >"$gate_dir/regions" && ! grep -qE "\"leader\": *$1\b" "$gate_dir/regions"
-}
-
 # replace PROGRAM NODE NAME: stops the node cleanly and starts PROGRAM on its data. Meanwhile regions change, the rows
 # NAME/... are written, and steady-client.lua runs. Exits if this client sees an error or a long pause.
-# If $drain_first is true, drains the store before the stop, and undoes this after the start (docs/reference/operations.md). The
-# first release needs this, because it does not transfer its leaderships when it stops.
-drain_first=false pause_max_ms=${PAUSE_MAX_MS:-1000}
+pause_max_ms=${PAUSE_MAX_MS:-1000}
 replace() {
     local node=$2 name=$3 writer changer steady code
     rm -f "$gate_dir/stop"
@@ -89,17 +74,9 @@ replace() {
     change_regions "$name" &
     changer=$!
     sleep 1
-    if $drain_first; then
-        gate_until "store $node is draining" "$flotilla" store drain "$node"
-        gate_until "store $node leads no region" leads_nothing "$node"
-    fi
     kill -TERM "${cluster_pids[node]}"
     wait "${cluster_pids[node]}" || die "node $node did not stop cleanly"
     cluster_start "$node" || die "node $node does not start with $1"
-    if $drain_first; then
-        sleep 1
-        gate_until "store $node no longer drains" "$flotilla" store serve "$node"
-    fi
     wait $writer || exit 1
     touch "$gate_dir/stop"
     wait $steady

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Makes the Debian packages, and installs, uses and removes them as an administrator would. Then executes the guides for
-# administrators on six hosts, except for the upgrade from 0.3 (package-upgrade.sh).
+# administrators on six hosts, except for the upgrade (package-upgrade.sh).
 # shellcheck source=../lib/hosts-lib.sh
 . "$(dirname "$0")/../lib/hosts-lib.sh"
 inside() { on 9 "$@"; }

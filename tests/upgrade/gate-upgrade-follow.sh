@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Tests the rolling upgrade from release 0.6 under load, while `backup follow` runs:
+# Tests the rolling upgrade from release 0.7 under load, while `backup follow` runs:
 #   - All nodes are upgraded, go back, and are upgraded again. Clients see no error and no long pause.
 #   - The `backup follow` processes of both releases continue each other's changes, also after `cluster finalize`.
 #   - Restores have all rows that were written until their points in time, and no later ones.
 #
-#   tests/upgrade/gate-upgrade-follow.sh [RELEASED_PROGRAM]     default: builds release 0.6 from the project's history, once
+#   tests/upgrade/gate-upgrade-follow.sh [RELEASED_PROGRAM]     default: builds release 0.7 from the project's history, once
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
-[ -n "$released" ] || build_released 0.6
+[ -n "$released" ] || build_released 0.7
 tmp=$gate_dir repo=$gate_dir/repo f=$released
 # shellcheck source=../lib/follow-lib.sh
 . "$root/tests/lib/follow-lib.sh"
@@ -25,8 +25,8 @@ roll() {
     for node in $(shuf -i 1-3); do
         replace "$1" "$node" "$2$node"
         gate_until 'all regions are healthy' gate_is_healthy
-        end_phase "$2" # the node has lost the changes that were not saved yet
     done
+    end_phase "$2"
 }
 follow_with() {
     stop follower TERM

@@ -1,19 +1,18 @@
 #!/usr/bin/env bash
-# Tests the rolling upgrade from the second release to this version, in a cluster that makes its own certificates
+# Tests the rolling upgrade from release 0.7 to this version, in a cluster that makes its own certificates
 # and has users, a gateway, and namespaces of all modes:
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - After each step every node applies the same rights, passwords and revocations, and serves namespaces of all modes.
-#   - What version 3 adds is refused until the upgrade is final, and works afterwards.
-#   - Its namespaces, which have no slots, are split inside their buckets. It can still restore them.
+#   - The gateway still serves with the released program when the upgrade is final.
 #   - Rows, the audit log, a join token and a backup of the released version stay good.
 #
-#   tests/upgrade/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds release 0.2 from the project's history, once
+#   tests/upgrade/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds release 0.7 from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
-[ -n "$released" ] || build_released 0.2
+[ -n "$released" ] || build_released 0.7
 flotilla=$released
 gateway=5
 
@@ -92,11 +91,6 @@ must "$flotilla" cert revoke eve
 must "$flotilla" namespace create hashed --mode hash --buckets 4
 must "$flotilla" namespace create loose --mode eventual
 must "$flotilla" namespace create facts --mode assertion --buckets 2
-must "$flotilla" namespace create customers --mode hash --buckets 1 \
-    --shard-by <(echo "return function(key) return key:match('^[^/]*') end")
-for key in {alice,bob,carol,dave}/{1,2,3}; do
-    gate_until 'a customer is written' "$flotilla" -n customers kv put "$key" "$(printf %0500d 0)"
-done
 must "$flotilla" assert keygen "$gate_dir/author"
 for i in {1..10}; do
     for name in hashed loose; do gate_until "$name is written" "$flotilla" -n $name kv put "k$i" "v$i"; done
@@ -123,25 +117,15 @@ refused 'pgrade' "$flotilla" cluster finalize
 step "$current" "${order[0]}" upgraded4
 step "$current" "${order[3]}" upgraded5
 gate_until 'all regions are healthy' gate_is_healthy
-refused 'cluster finalize' "$flotilla" user grant nightly backup
-step "$current" $gateway upgraded6
 gate_until 'the upgrade is final' "$flotilla" cluster finalize
 has_current_version() { "$flotilla" -e "$(at "$1")" status -o json | grep -q "\"cluster_version\": $current_version"; }
 for i in 1 2 3 4; do gate_until "store $i has version $current_version" has_current_version $i; done
-
-# cuts NAMESPACE SHARD_KEY PATTERN: succeeds if the region of the shard key begins with the pattern, after its bucket.
-cuts() { "$flotilla" region find -n "$1" "shard=$2" | grep -E ":.x00.x0[01]$3" | grep -q start; }
-cut_facts() { "$flotilla" region split -n facts "shard=$1" && cuts facts "$1" .x; }
-for subject in valve pump; do gate_until "the shard of $subject is divided" cut_facts $subject; done
-must "$flotilla" -n facts assert new valve is 'open 1' --key "$gate_dir/author" # a duplicate
-check_modes divided
+cluster_kill $gateway
+flotilla=$released cluster_start $gateway || die 'the gateway did not start again'
+check_access
+check_modes finalized
+step "$current" $gateway upgraded6
 [ "$("$flotilla" -n facts assert query pump -o json | grep -c '"stamp"')" -eq 40 ] || die 'assertions are missing'
-mkdir -p "$gate_dir/divide/rules"
-echo "return { scope = { namespace = 'customers' }, split = { max_bytes = 2000 },
-  split_key = function(key) return key:match('^[^/]*') end }" >"$gate_dir/divide/rules/customers.lua"
-must "$flotilla" policy push "$gate_dir/divide" --no-preview
-gate_until 'the rule divides the bucket' cuts customers dave '(bob|carol|dave)$'
-[ "$("$flotilla" -n customers kv dump 2>/dev/null | grep -c '"key')" -eq 12 ] || die 'customers are missing'
 
 must "$flotilla" user grant nightly backup
 gate_until 'the backup job works' as nightly backup create "$gate_dir/new.backup" --since "$gate_dir/old.backup"
@@ -156,12 +140,4 @@ cluster_kill 1
 refused "needs storage version $current_version" "$released" start --config "$gate_dir/1.lua"
 cluster_start 1 || die 'node 1 did not start again'
 upgrade_check_logs "$gate_dir"/?.log
-
-cluster_stop || die 'a node did not exit cleanly'
-unset FLOTILLA_CERTS
-flotilla=$released
-cluster_run "$gate_dir/released" 1 'storage = { ballast_bytes = 0 },'
-must "$released" restore "$gate_dir"/{old,new}.backup --namespace facts
-has_all_facts() { [ "$("$released" -n facts assert query pump -o json | grep -c '"stamp"')" -eq 40 ]; }
-gate_until 'the released version finds the assertions of late slots' has_all_facts
 gate_end

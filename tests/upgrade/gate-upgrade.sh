@@ -1,32 +1,36 @@
 #!/usr/bin/env bash
-# Tests the upgrade from the first release, here called the released version:
+# Tests the upgrade from release 0.7, here called the released version:
 #   - The nodes of a running cluster get the new program one by one, in any order. Until the upgrade is finalized, they
 #     can go back to the released program. Clients see no error and no long pause.
 #   - After the upgrade the nodes are restarted one by one. Again clients see no error and no long pause.
 #   - At the end the replicas are equal, and no node has logged an error.
-# For stores that were killed, see gate-upgrade-killed.sh.
+# For clusters from below version 7, see gate-upgrade-unfinalized.sh and gate-upgrade-killed.sh.
 #
-#   tests/upgrade/gate-upgrade.sh [RELEASED_PROGRAM]      default: builds release 0.1 from the project's history, once
+#   tests/upgrade/gate-upgrade.sh [RELEASED_PROGRAM]      default: builds release 0.7 from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
 released=${1:-}
 # shellcheck source=../lib/lib-upgrade.sh
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
 
-[ -n "$released" ] || build_released 0.1
+[ -n "$released" ] || build_released 0.7
 
 # The rolling upgrade, with a client that must see neither an error nor a long pause.
-drain_first=true
 flotilla=$released
 gate_begin 4
-# The client starts only after the first election and two more seconds, so that it does not measure the pauses of the
-# start. In its first two seconds, the released version delays writes for a second after a split or a leader transfer.
-sleep 2
+# has_version VERSION: succeeds if all stores know this cluster version.
+# shellcheck disable=SC2154 # gate_begin sets the ports
+has_version() {
+    local port
+    for port in "${cluster_ports[@]}"; do
+        "$flotilla" -e "127.0.0.1:$port" status -o json | jq -e ".cluster_version == $1" || return 1
+    done
+}
+gate_until 'the released cluster has its version' has_version 7
+gate_until 'all regions are healthy' gate_is_healthy
 
 readarray -t order < <(shuf -i 1-4)
 replace "$current" "${order[0]}" upgraded1
-"$current" -e "127.0.0.1:${cluster_ports[order[0]]}" namespace create five --replicas 5 2>"$gate_dir/said" &&
-    die 'a PD leader of the released version has ignored the number of replicas'
 replace "$current" "${order[1]}" upgraded2
 replace "$released" "${order[0]}" taken-back
 replace "$current" "${order[2]}" upgraded3
@@ -35,26 +39,21 @@ flotilla=$current
 replace "$current" "${order[0]}" upgraded4
 replace "$current" "${order[3]}" upgraded5
 gate_until 'all regions are healthy' gate_is_healthy
-"$flotilla" namespace create spread --mode hash 2>"$gate_dir/said" && die 'a new mode was allowed before the upgrade was finalized'
-grep -q 'cluster finalize' "$gate_dir/said" || die "the refusal does not say what to do: $(cat "$gate_dir/said")"
+has_version 7 >/dev/null || die 'the cluster version has grown before the upgrade was finalized'
 gate_until 'the upgrade is final' "$flotilla" cluster finalize
-"$flotilla" namespace create spread --mode hash >/dev/null || die 'no new mode after the upgrade'
+gate_until 'all stores have the new version' has_version "$current_version"
 
-# The rolling restart. Now all nodes run this version, and regions are merged too.
-drain_first=false
+# The rolling restart. Now all nodes run this version.
 # count_logged PATTERN: prints the number of lines with this pattern in the logs of all nodes.
 count_logged() { cat "$gate_dir"/?.log | grep -cE "$1"; }
-misplaced_before=$(count_logged "$upgrade_misplaced_keys")
 for node in "${order[@]}"; do
     replace "$current" "$node" "restarted$node"
     gate_until 'all regions are healthy' gate_is_healthy
 done
 for name in upgraded{1..5} taken-back restarted{1..4}; do gate_read "$name"; done
 upgrade_compare_replicas
-[ "$(count_logged "$upgrade_misplaced_keys")" -eq "$misplaced_before" ] ||
-    die "without a released node: $upgrade_misplaced_keys"
-splits=$(count_logged 'a region was split') merges=$(count_logged 'two regions (are one|were merged)')
-snapshots=$(count_logged 'a copy of a region is here|a snapshot of a region was installed')
+splits=$(count_logged 'a region was split') merges=$(count_logged 'two regions were merged')
+snapshots=$(count_logged 'a snapshot of a region was installed')
 echo "applied by the stores: splits $splits, merges $merges, snapshots $snapshots"
 ((splits && merges && snapshots)) || die 'void: one kind of change has never happened'
 

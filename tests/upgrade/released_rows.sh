@@ -2,7 +2,8 @@
 # Opens the stores, backups and repositories that releases have written, and compares all rows with what they held then
 # (data/README.md). It needs neither an old program nor the project's history.
 #
-#   tests/upgrade/released_rows.sh [RELEASE]...     default: all
+#   tests/upgrade/released_rows.sh [stores|reopened|backups [RELEASE]...]     default: all
+(($# > 0)) || exec "$(dirname "$0")/../lib/side-by-side.sh" "$0" stores reopened backups
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
 # shellcheck source=../lib/data-lib.sh
@@ -25,8 +26,15 @@ opens() {
     case_of "${1#"$data/"}"
     copy=$(basename "$1" .tar.zst | cut -d- -f1)
     unpack_nodes "$1"
-    start_nodes
+    local version=$current_version option=''
+    if ! grep -qx 'min_reader [1-6]' "$nodes"/*/IDENT; then
+        version=$(sed -n 's/^min_reader //p' "$nodes"/*/IDENT | uniq)
+    elif [ "$copy" = three ]; then # a single store migrates by itself
+        option=--migrate
+    fi
+    start_option=$option start_nodes
     until_does "$f" kv scan --limit 1
+    until_says "$version" cluster_version
     run 0 stop_nodes
     start_nodes
     compare_rows
@@ -95,8 +103,8 @@ promotes_standby() {
 replays_capture() {
     case_of "the capture of $release"
     zstd -dc "$folder/capture.zst" >"$tmp/capture"
-    run 0 "$f" policy preview --from "$tmp/capture" --set rules.keep.avoid=pluto --replay 24h -o json
-    says '"recorded"'
+    run 1 "$f" policy preview --from "$tmp/capture" --set rules.keep.avoid=pluto --replay 24h -o json
+    says '"recorded"' && says 'rule reserved cannot be met' # nor could it in the captured cluster
 }
 
 counts() { for name in before gone after; do echo $(($(count $name) + $(count $name --cas))); done | xargs; }
@@ -116,18 +124,27 @@ sweeps_hidden_rows() {
 }
 
 shopt -s nullglob
-releases=("$@")
-[ $# -gt 0 ] || readarray -t releases < <(all_releases)
+releases=("${@:2}")
+[ $# -gt 1 ] || readarray -t releases < <(all_releases)
 for release in "${releases[@]}"; do
     folder=$data/$release
     [ -d "$folder" ] || die "there is no data of release $release: see $data/README.md"
     [ -e "$folder/digest" ] || continue
-    # A later release has opened some of the data. It must still have the same rows.
-    for archive in "$folder"/{one,three}.tar.zst "$data"/*/{one,three}-of-"$release"-*.tar.zst; do opens "$archive"; done
-    [ ! -e "$folder/full.backup" ] || restores "$folder"/{full,increment}.backup
-    [ ! -d "$folder/repository" ] || restores "$folder/repository" --key "$folder/test-keys/restore.key"
-    [ ! -e "$folder/standby.tar.zst" ] || promotes_standby
-    [ ! -e "$folder/capture.zst" ] || replays_capture
-    [ ! -e "$folder/hidden.tar.zst" ] || sweeps_hidden_rows
+    case $1 in
+    stores)
+        for archive in "$folder"/{one,three}.tar.zst; do opens "$archive"; done
+        ;;
+    reopened) # a later release has opened some of the data, which must still have the same rows
+        for archive in "$data"/*/{one,three}-of-"$release"-*.tar.zst; do opens "$archive"; done
+        [ ! -e "$folder/capture.zst" ] || replays_capture
+        [ ! -e "$folder/hidden.tar.zst" ] || sweeps_hidden_rows
+        ;;
+    backups)
+        [ ! -e "$folder/full.backup" ] || restores "$folder"/{full,increment}.backup
+        [ ! -d "$folder/repository" ] || restores "$folder/repository" --key "$folder/test-keys/restore.key"
+        [ ! -e "$folder/standby.tar.zst" ] || promotes_standby
+        ;;
+    *) die "there is no part $1" ;;
+    esac
 done
 finish

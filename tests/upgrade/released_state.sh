@@ -34,9 +34,9 @@ eventual_rows() {
 check_access() {
     local name
     local -x FLOTILLA_CERTS=$nodes/anna
-    start_nodes c1 c2
+    start_option=--migrate start_nodes c1 c2
     until_says 'changed early deleted early k early' eventual_rows c1
-    start_nodes c3
+    start_option=--migrate start_nodes c3
     for name in c1 c2 c3; do
         until_says 'changed pending new pending k early,pending' eventual_rows $name
         check_rights -e "$(address_of $name)"

@@ -8,6 +8,7 @@
 #include "base/quoted.h"
 #include "base/txn_wire.h"
 #include "base/utf8.h"
+#include "cluster/other_stores.h"
 #include "decode/message.h"
 #include "dispatcher/dispatcher.h"
 #include "fields/adminpb.h"
@@ -548,6 +549,11 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t numb
                  "a console on this port needs the certificate or the password of a user: flotilla "
                  "--certs DIR console. On the node's machine, use its Unix socket");
         return record_refusal(n, method, caller, body, ERR_PERMISSION_DENIED, why);
+    }
+    const char *waits = node_stores_why_waiting(n);
+    if (waits != NULL && method->need != NEEDS_NOTHING && method->need != NEEDS_VERB) {
+        snprintf(why, size, "%s", waits);
+        return ERR_UNAVAILABLE;
     }
     /* without users all is allowed, except to a caller that has logged in as a user who was removed since */
     if (is_open && caller->login == 0)

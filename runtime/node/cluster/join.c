@@ -6,6 +6,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "decode/message.h"
+#include "pd/version.h"
 #include "proto/pdpb.h"
 
 #define SEARCH_NS  (30 * SECOND) /* for the whole search */
@@ -76,7 +77,7 @@ static void retry_or_fail(struct node_join *j, err_t rc, const char *why)
 /* ---- Responses ---------------------------------------------------------------------------- */
 
 /* Takes what a JoinResponse with the status OK has. ERR_FAILED_PRECONDITION: it is from another cluster than the
- * expected one. */
+ * expected one; ERR_UPGRADE_REQUIRED: that is too old for a new store. */
 static err_t take_answer(struct node_join *j, const PbJoinResponse *m)
 {
     if (m->cluster_id.len != sizeof j->cluster_id || (j->store_id == 0 && m->store_id == 0))
@@ -84,7 +85,7 @@ static err_t take_answer(struct node_join *j, const PbJoinResponse *m)
     if (j->expected_cluster != NULL &&
         memcmp(m->cluster_id.data, j->expected_cluster, sizeof j->cluster_id) != 0)
         return ERR_FAILED_PRECONDITION;
-    if (m->version < j->needs_version) /* an earlier PD leader ignores that field */
+    if (j->store_id == 0 && !j->gateway && m->version < PD_VERSION_FLOOR)
         return ERR_UPGRADE_REQUIRED;
     memcpy(j->cluster_id, m->cluster_id.data, sizeof j->cluster_id);
     j->store_id = j->store_id != 0 ? j->store_id : m->store_id;
@@ -137,11 +138,11 @@ static void handle_answer(struct node_join *j, struct bytes body, struct arena *
         retry_or_fail(j, rc, "this node belongs to another cluster");
         return;
     }
-    if (rc == ERR_UPGRADE_REQUIRED && j->needs_version != 0) {
+    if (rc == ERR_UPGRADE_REQUIRED && status->code == ERR_OK) {
         end_search(j, err_set(&j->error, rc,
-                              "a further store on a machine needs cluster version %u: upgrade all "
-                              "stores, run flotilla cluster finalize, then send SIGHUP here",
-                              j->needs_version));
+                              "a store of this release needs cluster version %d: finish the "
+                              "cluster's upgrade first, or join with the release that it runs",
+                              PD_VERSION_FLOOR));
         return;
     }
     /* These errors end the search, because other addresses would give the same result. A token is refused by the PD
@@ -182,8 +183,7 @@ static void put_request(const struct node_join *j, struct buf *out)
 {
     buf_clear(out);
     if (j->token == NULL)
-        PB_ENCODE(out, PB(JoinRequest, .store_id = j->store_id, .version = STORAGE_VERSION,
-                          .needs_version = j->needs_version));
+        PB_ENCODE(out, PB(JoinRequest, .store_id = j->store_id, .version = STORAGE_VERSION));
     else
         PB_ENCODE(out,
                   PB(JoinByTokenRequest,

@@ -20,11 +20,9 @@ struct node_join {
     uint64_t store_id;
     /* STORAGE_CLUSTER_ID bytes: the id of the cluster to find; NULL: any cluster */
     const uint8_t *expected_cluster;
-    /* For a further store of a machine: ERR_UPGRADE_REQUIRED while the cluster's version is lower. 0: any. */
-    uint32_t needs_version;
     /* The token (enroll.h) of a node that has no certificate yet. The node gets a certificate for the key in `request`,
      * with the name `name`. The caller makes `request` with tls_make_request() before the search, and frees it
-     * afterwards. `token` NULL: the node joins without one, and the next three fields are not used. */
+     * afterwards. `token` NULL: the node joins without one, and the next two fields are not used. */
     const struct tls_token *token;
     struct tls_pair request;
     const char *name;
@@ -38,7 +36,7 @@ struct node_join {
     void *user;
 
     uint8_t cluster_id[STORAGE_CLUSTER_ID];
-    uint32_t version;  /* for storage_ident.min_version; 0: PD_VERSION_FIRST */
+    uint32_t version;  /* for storage_ident.min_version */
     struct buf stores; /* for pd_metadata_read() */
     /* Only set with a token: this node's certificate, and the authority, whose key a gateway does not get. The caller
      * frees `certificate` and `authority`. */

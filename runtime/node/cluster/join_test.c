@@ -618,21 +618,6 @@ TEST(gateway_is_not_asked_for_the_list_of_stores)
     cluster_free(c);
 }
 
-TEST(store_that_needs_a_later_cluster_version_gets_no_id)
-{
-    struct cluster *c = cluster_new();
-    struct err e = { 0 };
-    uint64_t before, after;
-    struct node_join join = { .addresses = "127.0.0.1:7700", .needs_version = STORAGE_VERSION + 1 };
-    CHECK_OK(pd_allocate_store_id(node_pd(c->first.node), STORAGE_VERSION, &before, &e), e);
-    CHECK_EQ(search(c, &c->first.machine, join), ERR_UPGRADE_REQUIRED);
-    CHECK_OK(pd_allocate_store_id(node_pd(c->first.node), STORAGE_VERSION, &after, &e), e);
-    CHECK_EQ(after, before + 1);
-    join.needs_version = STORAGE_VERSION;
-    CHECK_EQ(search(c, &c->first.machine, join), ERR_OK);
-    cluster_free(c);
-}
-
 /* A used token must still accept the same request, because a joining node repeats it if the response is lost. But only
  * for a minute: each repetition gets a new certificate, so a node could otherwise escape a revocation at any time. */
 TEST(used_token_allows_only_the_same_request_and_only_for_a_minute)

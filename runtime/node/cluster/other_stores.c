@@ -2,6 +2,8 @@
 
 #include <stdio.h>
 
+#include "base/duration.h"
+#include "migrate/migrate.h"
 #include "node_int.h"
 #include "pd_client.h"
 #include "store_check.h"
@@ -103,11 +105,23 @@ static void peer_refused_us(void *user, uint64_t store, err_t rc, struct bytes w
                            text);
 }
 
+static err_t check_program(void *user, uint64_t store, uint64_t version, struct bytes identity,
+                           struct err *e)
+{
+    const struct node *n = user;
+    return migrate_check_peer(node_pd_client_metadata(n->pd_client),
+                              node_pd_client_min_version(n->pd_client),
+                              &(struct migrate_peer){ store, version, identity }, e);
+}
+
+/* The identity is checked before the program, so that a removed store gets the error that stops it. */
 err_t node_stores_handle_hello(void *user, const struct net_store_hello *hello, struct err *e)
 {
     struct node *n = user;
     struct storage_starts starts;
     err_t rc = node_store_check_hello(n->store_check, hello, e);
+    if (rc == ERR_OK)
+        rc = check_program(n, hello->store, hello->version, hello->identity, e);
     if (rc == ERR_OK && hello->store != 0 &&
         storage_starts_decode(hello->starts, &starts) == ERR_OK)
         node_pd_client_store_moved(n->pd_client, hello->store, &starts, hello->address);
@@ -159,6 +173,19 @@ const char *node_stores_why_cut_off(void *self, char *room, size_t size)
     return room[0] != '\0' ? room : NULL;
 }
 
+const char *node_stores_why_waiting(const struct node *n)
+{
+    const char *why = migrate_why_gateway_waits(node_pd_client_version(n->pd_client));
+    return why != NULL && config_is_gateway(&n->config) ? why : NULL;
+}
+
+void node_stores_tick(const struct node *n)
+{
+    const char *why = node_stores_why_waiting(n);
+    if (why != NULL && (env_now(n->env) - n->opened) / SECOND % 10 == 1)
+        logger_warn(n->log, "requests are refused", logger_text("reason", why));
+}
+
 static const char *last_tls_refusal(void *self)
 {
     const struct node *n = self;
@@ -183,6 +210,7 @@ err_t node_stores_open(struct node *n, struct err *e)
         .incarnation = storage_ident(n->store)->incarnation,
         .starts = bytes_from(starts, len),
         .identity = n->identity,
+        .version = STORAGE_VERSION,
         /* a store is silent after 1.5 to 2 s, like a leader whose followers elect another */
         .limits.ping_ms = 500,
         .limits.confirm_bytes = n->options.limits != NULL ? n->options.limits->link_bytes / 8 : 0,
@@ -190,6 +218,7 @@ err_t node_stores_open(struct node *n, struct err *e)
         .uses_relays = n->options.uses_relays != NULL ? n->options.uses_relays : &always,
         .unreachable = peer_unreachable,
         .refused = peer_refused_us,
+        .check_program = check_program,
         .tls_refusal = last_tls_refusal,
         .put_directories = put_directories,
         .user = n

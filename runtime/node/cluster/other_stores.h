@@ -13,7 +13,7 @@ struct node;
 MUST_USE err_t node_stores_open(struct node *n, struct err *e);
 /* Returns the transport for the regions of this node. */
 struct region_transport node_stores_transport(struct node *n);
-/* Checks the identity of a store that connects, and remembers its address. */
+/* Checks the identity and the program of a store that connects, and remembers its address. */
 err_t node_stores_handle_hello(void *user, const struct net_store_hello *hello, struct err *e);
 /* Handles a message from another store. Such messages get no response. */
 err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
@@ -21,6 +21,10 @@ err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, 
 /* Returns why this gateway is connected to no store, for the errors of its clients; NULL: it is connected, or has not
  * tried yet. The text is in `room`. */
 const char *node_stores_why_cut_off(void *self, char *room, size_t size);
+/* Returns why this gateway refuses requests for data until the stores are upgraded; NULL: it does not. */
+const char *node_stores_why_waiting(const struct node *n);
+/* Call it once a second. Logs that reason now and then. */
+void node_stores_tick(const struct node *n);
 /* Returns true if no heartbeat of this node was answered for some seconds. A request that finds no leader should then
  * fail instead of waiting, so that its client tries another node. */
 bool node_stores_may_be_cut_off(const struct node *n);

@@ -32,6 +32,8 @@ static void describe_fault(const struct node *n, char *out, size_t len)
         snprintf(out, len, "starting");
     else if (n->state != NODE_SERVING)
         snprintf(out, len, "stopping");
+    else if (node_stores_why_waiting(n) != NULL)
+        snprintf(out, len, "%s", node_stores_why_waiting(n));
     else if (region_stats(n->regions)->clock_suspect)
         snprintf(out, len, "the wall clock is wrong: nothing is served until it is right");
     else if (region_stats(n->regions)->storage.engine.paused_by != NULL)

@@ -9,6 +9,7 @@
 
 #include "access/access.h"
 #include "base/msgpack.h"
+#include "cluster/other_stores.h"
 #include "group.h"
 
 enum {
@@ -692,6 +693,8 @@ static err_t admit(struct redis_conn *c, const struct redis_command *command, st
     err_t rc = node_access_find_user(r->node, &c->session.caller, &user);
     if (rc == ERR_SERVER_IS_BUSY)
         return err_set(e, rc, "TRYAGAIN this node has not received the list of users yet");
+    if (node_stores_why_waiting(r->node) != NULL)
+        return err_set(e, ERR_SERVER_IS_BUSY, "TRYAGAIN %s", node_stores_why_waiting(r->node));
     if (rc != ERR_OK && !list_linked(&c->stranger))
         return err_set(e, ERR_CLOSED,
                        redis_user_name(c)[0] != '\0'

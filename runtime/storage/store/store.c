@@ -259,6 +259,10 @@ static err_t open_parts(struct storage *store, const struct err *damage, struct 
         rc = check_panic(store, &has_panic_mark, e);
     if (rc == ERR_OK)
         rc = ident_read(store->env, ident_path, &store->ident, e);
+    if (rc == ERR_OK && store->config.migrates) {
+        store->ident.min_version = STORAGE_VERSION;
+        rc = ident_write(store->env, ident_path, &store->ident, e);
+    }
     free(ident_path);
     /* Init may have been interrupted after it wrote IDENT. If its file INIT stayed and IDENT were lost later, init
      * would take the store for an incomplete one and delete it. */

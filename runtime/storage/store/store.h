@@ -62,6 +62,7 @@ struct storage_config {
     /* Returns true if the region with this meta has a voter on another store. NULL: damage is not salvaged
      * (damage.h). */
     bool (*has_other_replicas)(struct bytes meta);
+    bool migrates;     /* raise min_version to STORAGE_VERSION before anything else is written */
     bool accept_panic; /* start although the file PANIC exists, and remove that file */
     void *log;         /* struct logger *, may be NULL */
 };

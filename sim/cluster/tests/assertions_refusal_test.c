@@ -114,7 +114,8 @@ static struct appended append_as_store(struct sim_cluster *c, unsigned node,
         .node_id = ident->store_id,
         .incarnation = ident->incarnation,
         .starts = bytes_from(starts, storage_starts_encode(storage_starts(sender), starts)),
-        .identity = "flotilla/test"
+        .identity = "flotilla/test",
+        .version = STORAGE_VERSION
     };
     struct buf message = append_request(record, /* seen */ 0);
     struct forwarded f = { .call = { .method = NET_APPEND_ASSERTION,
