@@ -72,8 +72,9 @@ static const char *hex(struct bytes id, char out[36])
 static err_t check_store(const struct net_conn *c, const struct hello *h, char *why, size_t size)
 {
     const struct net_server *s = c->server;
-    struct net_store_hello store = { h->node_id,     h->incarnation, h->starts,  h->address,
-                                     h->directories, h->version,     h->identity };
+    struct net_store_hello store = { h->node_id,  h->incarnation,     h->starts,
+                                     h->address,  h->directories,     h->version,
+                                     h->identity, .is_relayed = false };
     struct err e = { 0 };
     if (c->gateway)
         store = (struct net_store_hello){ .directories = h->directories,
@@ -223,7 +224,6 @@ static void mark_as_store(struct net_conn *c, const struct hello *h)
     c->store = h->node_id;
     c->incarnation = h->incarnation;
     c->caller.store = h->node_id;
-    c->caller.checks_users = (h->features & NET_FEATURE_USERS) != 0;
     c->must_replace_older = true;
     c->is_express = (h->features & NET_FEATURE_EXPRESS) != 0;
 }

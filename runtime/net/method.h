@@ -66,7 +66,8 @@ enum net_method {
     NET_WAKE = 0x0502,       /* push: the PD leader requests a heartbeat from the store */
 };
 
-/* Bits of HelloRequest.features and HelloResponse.features. */
+/* Bits of HelloRequest.features and HelloResponse.features. Nodes must go on sending theirs: nodes of release 0.7 and
+ * older clients test for them. */
 enum net_feature {
     /* from a node: it checks the rights of its clients before it forwards their requests */
     NET_FEATURE_USERS = 1,

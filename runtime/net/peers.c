@@ -448,7 +448,7 @@ void net_peers_remove(struct net_peers *p, uint64_t store)
 /* Opens the express connection before it is needed: on a full link, that would take too long. */
 static void open_express(struct net_peers_store *s)
 {
-    if (s->state != NET_PEER_READY || !s->conn->takes_express || !s->peers->has_express)
+    if (s->state != NET_PEER_READY || !s->peers->has_express)
         return;
     if (s->express == NULL) {
         s->express = store_new(s->peers, s->id);
@@ -630,7 +630,7 @@ void net_peers_pass_on(struct net_peers *p, const struct net_envelope *e,
                        struct net_peer_call *call)
 {
     struct net_peers_store *s = find(p, e->to);
-    bool is_direct = s != NULL && peers_is_reachable(s) && s->conn->takes_relays;
+    bool is_direct = s != NULL && peers_is_reachable(s);
     net_peers_start_call(p, is_direct || s == NULL ? s : peers_via_of(s), e, call);
     if (!is_direct)
         net_peers_connect(p, e->to);

@@ -88,11 +88,10 @@ static void write_frame(struct peers_conn *c, struct net_peers_frame *f)
         uint64_t left = due > now ? (due - now + ms - 1) / ms : 1;
         left_ms = left > UINT32_MAX ? UINT32_MAX : (uint32_t)left;
     }
-    size_t zone_len = c->takes_zones ? f->zone_len : 0;
     struct bytes raw = { 0 };
-    if (((f->has_trace && c->takes_traces) || zone_len > 0) &&
-        NET_FRAME_HEADER + f->body.len + NET_TRACE_BYTES + zone_len <= c->frame_max)
-        raw = bytes_from(f->raw, NET_TRACE_BYTES + zone_len);
+    if ((f->has_trace || f->zone_len > 0) &&
+        NET_FRAME_HEADER + f->body.len + NET_TRACE_BYTES + f->zone_len <= c->frame_max)
+        raw = bytes_from(f->raw, NET_TRACE_BYTES + f->zone_len);
     net_frame_encode(&(struct net_frame){ .kind = f->kind,
                                           .method = f->method,
                                           .deadline_ms = left_ms,
@@ -200,7 +199,7 @@ static void record_round_trip(struct peers_conn *c, uint64_t sent_at)
 struct hello {
     struct net_status status;
     bool has_status;
-    uint64_t protocol, node_id, features, frame_max, idle_ms, version;
+    uint64_t protocol, node_id, frame_max, idle_ms, version;
     struct bytes cluster_id, identity;
 };
 
@@ -220,7 +219,6 @@ static bool hello_read(struct bytes in, struct hello *h)
         } else if (f.type == PB_VARINT) {
             uint64_t *to = f.number == PB_HELLO_RESPONSE_PROTOCOL    ? &h->protocol
                            : f.number == PB_HELLO_RESPONSE_NODE_ID   ? &h->node_id
-                           : f.number == PB_HELLO_RESPONSE_FEATURES  ? &h->features
                            : f.number == PB_HELLO_RESPONSE_FRAME_MAX ? &h->frame_max
                            : f.number == PB_HELLO_RESPONSE_IDLE_MS   ? &h->idle_ms
                            : f.number == PB_HELLO_RESPONSE_VERSION   ? &h->version
@@ -308,10 +306,6 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
     c->frame_max = h.frame_max < NET_FRAME_MAX_BEFORE_HELLO ? NET_FRAME_MAX_BEFORE_HELLO
                    : h.frame_max > NET_FRAME_MAX            ? NET_FRAME_MAX
                                                             : (uint32_t)h.frame_max;
-    c->takes_traces = (h.features & NET_FEATURE_TRACES) != 0;
-    c->takes_zones = (h.features & NET_FEATURE_ZONES) != 0;
-    c->takes_relays = (h.features & NET_FEATURE_RELAY) != 0;
-    c->takes_express = (h.features & NET_FEATURE_EXPRESS) != 0;
     /* An express connection is mostly idle, so its pings only keep it open. */
     uint32_t ping_ms = s->is_express ? p->limits.silent_ms / 4 + 1 : p->limits.ping_ms;
     s->ping_ns = ping_ms * ms;

@@ -76,9 +76,6 @@ struct peers_conn {
     bool no_memory;     /* no memory for input, so the next read closes the connection */
     uint8_t spare_byte; /* the buffer for that read */
     uint32_t frame_max;
-    bool takes_traces; /* the other store accepts trace ids */
-    bool takes_zones;  /* and zones after them */
-    bool takes_express, takes_relays;
     struct peers_load load;
     uint64_t last_read;
     unsigned pings;     /* sent since `last_read` */

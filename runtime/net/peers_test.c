@@ -475,7 +475,7 @@ TEST(peers_refuse_malformed_hello_responses)
     }
 }
 
-/* A store of an earlier version may accept only smaller frames; its hello response says so. */
+/* A store may accept only smaller frames; its hello response says so. */
 TEST(peers_frames_above_the_limit_of_the_other_store_are_dropped)
 {
     struct ask q;

@@ -30,8 +30,7 @@ struct net_peers_store *peers_via_of(const struct net_peers_store *s)
     if (s->via == NULL || s->via->store == 0 || peers_is_reachable(s) || !may_go_around(s))
         return NULL;
     struct net_peers_store *through = map_get_u64(&s->peers->stores, s->via->store);
-    return through != NULL && peers_is_reachable(through) && through->conn->takes_relays ? through
-                                                                                         : NULL;
+    return through != NULL && peers_is_reachable(through) ? through : NULL;
 }
 
 void peers_via_failed(struct net_peers *p, uint64_t to, uint64_t through)
@@ -104,7 +103,7 @@ void peers_via_search(struct net_peers_store *s)
         struct net_peers_store *through = next_store(p, &via->cursor);
         if (through->state == NET_PEER_IDLE && through != s)
             peers_conn_start(through); /* for the next round */
-        if (!peers_is_reachable(through) || !through->conn->takes_relays)
+        if (!peers_is_reachable(through))
             continue;
         probe->through = through->id;
         probe->call = (struct net_peer_call){ .method = NET_ENVELOPE_PROBE,

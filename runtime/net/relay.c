@@ -112,7 +112,7 @@ static void receive(struct net_conn *c, const struct net_envelope *e, const stru
 {
     struct net_server *s = c->server;
     struct bytes body = f->body;
-    struct net_store_hello sender = { .store = e->from };
+    struct net_store_hello sender = { .store = e->from, .is_relayed = true };
     uint16_t len;
     /* A refused message is only lost: it may be from before its sender's last start, and the connection is not the
      * sender's. */
@@ -151,7 +151,6 @@ void net_relay_dispatch(struct net_conn *c, const struct net_frame *f)
     origin->caller = (struct net_caller){ .peer = &origin->peer,
                                           .store = e.from,
                                           .is_relayed = true,
-                                          .checks_users = relay->checks_users,
                                           .response_max = relay->response_max };
     inner.method = e.method;
     net_call_start(c, &inner, h, origin);

@@ -51,7 +51,6 @@ struct net_caller {
     uint64_t store;              /* node id of a store or gateway of this cluster; 0: a client */
     /* The request came through another store. Except for `is_gateway`, `peer` describes that one. */
     bool is_relayed;
-    bool checks_users;      /* this store or gateway checks the rights of its own clients */
     bool follows_redirects; /* its hello has NET_FEATURE_REDIRECTS */
     /* Size of the largest response that it accepts. A longer one is replaced by TOO_LARGE, which does not say whether
      * the request was done. */
@@ -108,6 +107,8 @@ struct net_store_hello {
     struct bytes directories; /* as in net_peers_config */
     uint64_t version;         /* likewise; 0: it has sent none */
     struct bytes identity;
+    /* It is from a relayed message, which has no version or identity: the first store on its way has checked them. */
+    bool is_relayed;
 };
 
 struct net_server_config {

@@ -37,8 +37,6 @@ static void run_seconds(uint64_t n)
     sim_world_run_for(world, n * 1000000000u);
 }
 
-static uint64_t features; /* HelloRequest.features of the stores in the test */
-
 /* Sends a HelloRequest (proto/adminpb.proto) for protocol 1. */
 static void send_store_hello(struct peer *p, struct bytes cluster, uint64_t store,
                              uint64_t incarnation)
@@ -47,7 +45,6 @@ static void send_store_hello(struct peer *p, struct bytes cluster, uint64_t stor
     pb_append_u64(&body, 1, 1); /* protocol_min */
     pb_append_u64(&body, 2, 1); /* protocol_max */
     pb_append_bytes(&body, 3, cluster);
-    pb_append_u64(&body, 5, features);
     pb_append_u64(&body, 6, store);
     pb_append_fixed64(&body, 7, incarnation);
     peer_request(p, NET_HELLO, 1, buf_bytes(&body));
@@ -508,15 +505,13 @@ TEST(net_server_always_handles_internal_methods)
 TEST(net_server_refuses_requests_that_authorize_rejects)
 {
     begin(10, usual_limits());
-    struct peer client, old, store;
+    struct peer client, other, store;
     struct net_frame frame;
     peer_greet(&client, f);
-    greet_as_store(&old, 8); /* an earlier version: does not check the rights of its clients */
-    features = NET_FEATURE_USERS;
+    greet_as_store(&other, 8);
     greet_as_store(&store, 9);
-    features = 0;
     f->forbidden = LATER;
-    struct peer *const refused[] = { &client, &old };
+    struct peer *const refused[] = { &client, &other };
     for (unsigned i = 0; i < 2; i++) {
         peer_request(refused[i], LATER, 2, BYTES("x"));
         WAIT(peer_frame(refused[i], &frame));
@@ -526,14 +521,14 @@ TEST(net_server_refuses_requests_that_authorize_rejects)
         WAIT(peer_frame(refused[i], &frame));
         CHECK_BYTES(frame.body, BYTES("x"));
     }
-    /* the fixture's authorize() allows everything to a store that checks the rights of its clients */
+    /* the fixture's authorize() allows everything to store 9 */
     peer_request(&store, LATER, 2, BYTES("x"));
     WAIT(f->held_count == 1);
     CHECK_EQ(stats_of(f).denied, 2);
     CHECK_EQ(f->lookups, 3); /* once for each connection */
     answer_held(f);
     peer_end(&client);
-    peer_end(&old);
+    peer_end(&other);
     peer_end(&store);
     finish();
 }

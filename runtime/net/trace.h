@@ -2,7 +2,7 @@
  * it, and in other systems. Trace ids are those of the W3C trace context (https://www.w3.org/TR/trace-context/):
  * 16 bytes, not all of them 0.
  *
- *   | frame header | body | trace id |      sent only to servers whose hello response has NET_FEATURE_TRACES */
+ *   | frame header | body | trace id | */
 #pragma once
 
 #include "base/buf.h"

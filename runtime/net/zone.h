@@ -3,7 +3,7 @@
  * A client may name its zone in its hello. Otherwise its requests count for the zone of the node that receives them. A
  * node that forwards a request appends the zone to the frame, after a trace id (trace.h) that may be all zeros:
  *
- *   | frame header | body | trace id | zone |      sent only to servers whose hello response has NET_FEATURE_ZONES */
+ *   | frame header | body | trace id | zone | */
 #pragma once
 
 #include "base/utf8.h"

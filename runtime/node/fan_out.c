@@ -161,7 +161,7 @@ static void part_start(struct fan_out_part *p)
         return;
     }
     s->ops->encode_request(p, &body);
-    const struct net_caller caller = { &peer, .store = n->node_id, .checks_users = true };
+    const struct net_caller caller = { &peer, .store = n->node_id };
     const struct net_request request = { s->ops->method, &caller, buf_bytes(&body),
                                          s->trace,       s->zone, s->deadline };
     if (p->store == n->node_id) {

@@ -62,7 +62,7 @@ static err_t authorize(void *user, struct net_caller *caller, uint16_t method, s
     CHECK(caller->peer != NULL && caller->peer->address[0] != '\0');
     f->lookups += caller->version == 0; /* 0: a new connection, or one that has just logged in */
     caller->version = 1;
-    if (method != f->forbidden || caller->checks_users)
+    if (method != f->forbidden || caller->store == 9)
         return ERR_OK;
     snprintf(why, size, "caller %u may not do this", (unsigned)caller->store);
     caller->login_ended = f->ends_logins;

@@ -175,11 +175,6 @@ static err_t refuse_non_user(const struct refusal *r, const struct net_caller *c
     }
     if (!peer->has_certificate)
         snprintf(r->why, r->size, "%s", how_to_authenticate(r->node));
-    else if (caller->store != 0)
-        snprintf(r->why, r->size,
-                 "node %llu runs an earlier version, which does not check users: upgrade it, or "
-                 "connect to another node",
-                 (unsigned long long)caller->store);
     else if (peer->is_gateway)
         snprintf(
             r->why, r->size,
@@ -454,10 +449,10 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
 static const struct pd_user *identify(const struct pd_users *users, const struct net_caller *c)
 {
     bool is_trusted = c->peer->has_certificate ? c->peer->is_node : c->peer->has_credentials;
-    /* Without TLS, anybody could say that it is a store while there were no users. A store or gateway also forwards
-     * requests of its clients. An earlier version does not check their rights, so it gets none itself. */
+    /* Without TLS, anybody could say that it is a store while there were no users. A store or gateway checks the
+     * rights of its own clients. */
     if (c->store != 0)
-        return is_trusted && c->checks_users ? &all_rights : &no_rights;
+        return is_trusted ? &all_rights : &no_rights;
     if (c->login == 0 && c->peer->is_gateway) /* whatever name its certificate has */
         return &no_rights;
     if (c->login == 0 && is_trusted)

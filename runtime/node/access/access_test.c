@@ -11,10 +11,10 @@ static const struct {
     /* letters from the table `callers`: who may call the method when there are users */
     const char *allowed;
 } methods[] = {
-    { NET_JOIN, "LNSGawrpoyub123456" },            /* its handler requires a node's certificate */
-    { NET_INTACT_REPLICAS, "LNSGawrpoyub123456" }, /* likewise */
-    { NET_JOIN_BY_TOKEN, "LNSGawrpoyub123456" },   /* its handler checks the token */
-    { NET_LOGIN, "LNSGawrpoyub123456" },           /* its handler checks the password */
+    { NET_JOIN, "LNSGawrpoyub12356" },            /* its handler requires a node's certificate */
+    { NET_INTACT_REPLICAS, "LNSGawrpoyub12356" }, /* likewise */
+    { NET_JOIN_BY_TOKEN, "LNSGawrpoyub12356" },   /* its handler checks the token */
+    { NET_LOGIN, "LNSGawrpoyub12356" },           /* its handler checks the password */
     { NET_RAW_PUT, "NSGawp" },
     { NET_RAW_GET, "NSGawrp" },
     { NET_RAW_DELETE, "NSGawp" },
@@ -193,7 +193,7 @@ TEST(callers_that_are_no_users_have_the_limits_of_strangers)
     for (size_t i = 0; i < sizeof callers / sizeof *callers; i++) {
         struct net_caller caller = caller_of(callers[i].letter);
         CHECK_EQ(node_access_has_no_rights(f->node, &caller),
-                 strchr("L123456", callers[i].letter) != NULL);
+                 strchr("L12356", callers[i].letter) != NULL);
     }
     CHECK(node_access_has_no_rights(f->node, &unknown));
     CHECK_EQ(run_command(f, "user.create", "name=stranger"), ERR_OK);

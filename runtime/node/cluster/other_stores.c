@@ -120,7 +120,7 @@ err_t node_stores_handle_hello(void *user, const struct net_store_hello *hello, 
     struct node *n = user;
     struct storage_starts starts;
     err_t rc = node_store_check_hello(n->store_check, hello, e);
-    if (rc == ERR_OK)
+    if (rc == ERR_OK && !hello->is_relayed)
         rc = check_program(n, hello->store, hello->version, hello->identity, e);
     if (rc == ERR_OK && hello->store != 0 &&
         storage_starts_decode(hello->starts, &starts) == ERR_OK)

@@ -111,44 +111,39 @@ static void fixture_free(struct fixture *f)
 static const struct {
     char letter;
     struct env_peer peer;
-    uint64_t store;    /* its id, if it is a store or gateway; 0: a client */
-    bool checks_users; /* it checks the rights of its own clients */
+    uint64_t store; /* its id, if it is a store or gateway; 0: a client */
 } callers[] = {
     /* a client on this machine */
-    { 'L', { .address = "127.0.0.1:5" }, 0, false },
+    { 'L', { .address = "127.0.0.1:5" }, 0 },
     /* a client with the certificate of a store */
-    { 'N', { "10.0.0.9:5", .has_certificate = true, .is_node = true, .name = "n" }, 0, false },
+    { 'N', { "10.0.0.9:5", .has_certificate = true, .is_node = true, .name = "n" }, 0 },
     /* a store */
-    { 'S', { "10.0.0.9:5", .has_certificate = true, .is_node = true, .name = "n" }, 7, true },
+    { 'S', { "10.0.0.9:5", .has_certificate = true, .is_node = true, .name = "n" }, 7 },
     /* the users of make_users() */
-    { 'a', { "10.0.0.1:5", .has_certificate = true, .name = "admin" }, 0, false },
-    { 'w', { "10.0.0.1:5", .has_certificate = true, .name = "writer" }, 0, false },
-    { 'r', { "10.0.0.1:5", .has_certificate = true, .name = "reader" }, 0, false },
+    { 'a', { "10.0.0.1:5", .has_certificate = true, .name = "admin" }, 0 },
+    { 'w', { "10.0.0.1:5", .has_certificate = true, .name = "writer" }, 0 },
+    { 'r', { "10.0.0.1:5", .has_certificate = true, .name = "reader" }, 0 },
     /* may write the keys that begin with a/ */
-    { 'p', { "10.0.0.1:5", .has_certificate = true, .name = "prefix" }, 0, false },
-    { 'o', { "10.0.0.1:5", .has_certificate = true, .name = "operator" }, 0, false },
-    { 'y', { "10.0.0.1:5", .has_certificate = true, .name = "policy" }, 0, false },
-    { 'u', { "10.0.0.1:5", .has_certificate = true, .name = "auditor" }, 0, false },
-    { 'b', { "10.0.0.1:5", .has_certificate = true, .name = "backup" }, 0, false },
+    { 'p', { "10.0.0.1:5", .has_certificate = true, .name = "prefix" }, 0 },
+    { 'o', { "10.0.0.1:5", .has_certificate = true, .name = "operator" }, 0 },
+    { 'y', { "10.0.0.1:5", .has_certificate = true, .name = "policy" }, 0 },
+    { 'u', { "10.0.0.1:5", .has_certificate = true, .name = "auditor" }, 0 },
+    { 'b', { "10.0.0.1:5", .has_certificate = true, .name = "backup" }, 0 },
     /* these callers have no rights */
-    { '1', { "10.0.0.1:5", .has_certificate = true, .name = "stranger" }, 0, false },
-    { '2', { "10.0.0.1:5", .has_certificate = true, .name = "" }, 0, false },
-    { '3', { "10.0.0.1:5", .has_certificate = false }, 0, false },
-    /* a store of an earlier version, which does not check users */
-    { '4', { "10.0.0.9:5", .has_certificate = true, .is_node = true }, 7, false },
+    { '1', { "10.0.0.1:5", .has_certificate = true, .name = "stranger" }, 0 },
+    { '2', { "10.0.0.1:5", .has_certificate = true, .name = "" }, 0 },
+    { '3', { "10.0.0.1:5", .has_certificate = false }, 0 },
     /* a client on this machine that says it is a store */
-    { '6', { .address = "127.0.0.1:5" }, 7, true },
+    { '6', { .address = "127.0.0.1:5" }, 7 },
     /* a gateway */
     { 'G',
       { "10.0.0.9:5", .has_certificate = true, .is_node = true, .is_gateway = true, .name = "g" },
-      8,
-      true },
+      8 },
     /* a client with the certificate of a gateway */
     { '5',
       { "10.0.0.9:5", .has_certificate = true, .is_node = true, .is_gateway = true,
         .name = "admin" },
-      0,
-      false },
+      0 },
 };
 
 static struct net_caller caller_of(char letter)
@@ -156,9 +151,7 @@ static struct net_caller caller_of(char letter)
     size_t i = 0;
     while (callers[i].letter != letter)
         i++;
-    return (struct net_caller){ .peer = &callers[i].peer,
-                                .store = callers[i].store,
-                                .checks_users = callers[i].checks_users };
+    return (struct net_caller){ .peer = &callers[i].peer, .store = callers[i].store };
 }
 
 static void make_users(struct fixture *f)
