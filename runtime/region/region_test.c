@@ -4,6 +4,7 @@
 #include "region/meta.h"
 #include "region/region.h"
 #include "maintenance/size_and_load.h"
+#include "region_int.h"
 
 #include <stdlib.h>
 

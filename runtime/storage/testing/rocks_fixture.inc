@@ -113,7 +113,7 @@ static void flush(struct db *db)
 }
 
 /* Writes 16 large values, 1 MiB, for each of `files` files. Four files leave level 0. */
-static void fill(struct db *db, unsigned files)
+static inline void fill(struct db *db, unsigned files)
 {
     for (unsigned i = 0; i < files; i++) {
         write_keys(db, 16 * i, 16 * (i + 1), 1, LARGE);
