@@ -8,8 +8,8 @@ The checks:
   may be repeated for PATIENCE_SECONDS.
 - Each acknowledged put is there until it is deleted or expires. No acknowledged delete is undone.
 - Freed space can be used again: the nodes take half as many bytes as were freed, and refuse them
-  for at most PATIENCE_SECONDS in all. Nobody compacts, or removes BALLAST. Keys whose tombstones
-  outlast the test do not count as freed, only their values.
+  for at most PATIENCE_SECONDS in all. Nobody compacts, or removes BALLAST. Tombstones that
+  outlast the test are subtracted from what was freed.
 
 A foreign file that is there from the start excuses nothing. A visitor is a file that takes every
 free block for some seconds. While it is there, puts and deletes may fail in any way and no node is
@@ -35,6 +35,8 @@ from stores import Process
 from waiting import LONG_PATIENCE_SECONDS, PATIENCE_SECONDS, PROGRAM, Failure, require
 
 VISIT_SECONDS, OUTAGE_SECONDS, EXPIRY_SECONDS = 6, 15, 60
+# By mode. Until its retention has passed, a tombstone is also in the index of expiries.
+KEYS_IN_TOMBSTONE = {"txn": 2, "redis": 2, "eventual": 1}
 T = TypeVar("T")
 
 
@@ -216,9 +218,9 @@ class Seed:
                 self.suffer(plan.mishap, lambda: time.sleep(0.2))
         else:
             self.delete(plan)
-        keys_stay = self.draw.mode in ("txn", "eventual") and plan.frees != "drop"
-        freed = max(0, before - len(self.rows.stored)) * (
-            self.draw.value_bytes if keys_stay else self.rows.row_bytes)
+        kept_keys = 0 if plan.frees == "drop" else KEYS_IN_TOMBSTONE.get(self.draw.mode, 0)
+        freed = max(0, before - len(self.rows.stored)) * max(
+            0, self.rows.row_bytes - kept_keys * self.draw.key_bytes)
         self.say(f"{plan.frees}: {freed // MIB} MiB are freed")
         return freed
 
