@@ -37,6 +37,7 @@ uint64_t disk_account_floor(const struct disk_account *a, enum disk_use use)
         [DISK_FOR_FILE] = file,
         [DISK_FOR_APPEND] = append,
         [DISK_FOR_DELETE] = append + step,
+        [DISK_FOR_GROWTH] = file + compactions + step,
         [DISK_FOR_WRITE] = write,
         /* Changes give way only at a measurement. Until then the log may take two segments. */
         [DISK_FOR_CHANGES] =

@@ -5,6 +5,7 @@
  *   FILE         | files | rows |                                             log segments
  *   APPEND       | files | rows | compactions |                               entries of followers; copied rows
  *   DELETE       | files | rows | compactions | |                             writes that shrink the data
+ *   GROWTH       | files | rows | compactions |  |                            values in the entries of followers
  *   WRITE        | files | rows | compactions |    |                          other writes; snapshots
  *   CHANGES      | files | rows | compactions | margin, reserve |    |        files of the change log
  *
@@ -29,6 +30,7 @@ enum disk_use {
     DISK_FOR_FILE,
     DISK_FOR_APPEND,
     DISK_FOR_DELETE,
+    DISK_FOR_GROWTH,
     DISK_FOR_WRITE,
     DISK_FOR_CHANGES,
 };

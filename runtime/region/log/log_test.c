@@ -176,9 +176,10 @@ TEST(log_leader_on_a_full_disk_transfers_its_leadership)
 }
 
 /* Lets the compactions of a store claim all of its disk, or end. The memory engine has none of its own. */
-static void claim_disk(struct machine *m, bool claims)
+static void claim_disk(struct cluster *c, struct machine *m, bool claims)
 {
     sim_world_stall_lane(m->world, ENV_LANE_BULK, claims ? 10 * SECOND : 0);
+    run_for(c, 2 * SECOND); /* the stalled job replaces the claim, but no other follows it */
     disk_account_compactions(storage_account(m->store), claims ? UINT64_C(1) << 50 : 0,
                              /* unflushed */ 0, /* is_busy */ claims);
 }
@@ -191,19 +192,48 @@ TEST(log_gets_only_small_entries_while_compactions_have_the_room)
     struct buf body = { 0 };
     put_many(m, 10);
     settle(c, 1, STORES_1_TO_3);
-    claim_disk(m, true);
+    claim_disk(c, m, true);
     big_start(m, &big, &body, 40 << 10);
     CHECK(big.done && big.write.rc == ERR_SERVER_IS_BUSY && big.write.backoff_ms > 0);
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
-    claim_disk(m, false);
+    claim_disk(c, m, false);
     settle(c, 1, STORES_1_TO_3);
 
-    claim_disk(f, true);
+    /* The leader does not know yet that the follower has no room. */
+    claim_disk(c, f, true);
     raft_index last = info_of(f, 1).last;
     put_big(c, m, 40 << 10);
     run_for(c, 3 * SECOND);
     CHECK_EQ(info_of(f, 1).last, last);
-    claim_disk(f, false);
+    claim_disk(c, f, false);
+    run_for(c, 10 * SECOND);
+    settle(c, 1, STORES_1_TO_3);
+    compare(c, 1);
+    cluster_free(c);
+    buf_free(&body);
+}
+
+TEST(log_grows_only_as_far_as_each_voter_has_room)
+{
+    struct cluster *c = cluster_new(10);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    struct put big;
+    struct buf body = { 0 };
+    uint64_t available, total;
+    put_many(m, 10);
+    settle(c, 1, STORES_1_TO_3);
+    CHECK_EQ(env_disk_free(f->env, "/store", &available, &total, NULL), ERR_OK);
+    f->regions->config.disk_reserve_percent = 10;
+    sim_disk_set_capacity(f->disk, (total - available) * 100 / 96);
+    run_for(c, 3 * SECOND);
+    big_start(m, &big, &body, 40 << 10);
+    CHECK(big.done && big.write.rc == ERR_DISK_FULL);
+
+    /* A store that can take nothing at all is as good as down. */
+    sim_disk_set_capacity(f->disk, total - available);
+    run_for(c, 3 * SECOND);
+    put_big(c, m, 40 << 10);
+    sim_disk_set_capacity(f->disk, total);
     run_for(c, 10 * SECOND);
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);

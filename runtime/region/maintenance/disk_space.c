@@ -6,12 +6,15 @@
 
 #define UNUSABLE_NS (600 * SECOND)
 #define BATCH_NS    (10 * SECOND) /* for which the rests of batches may follow when the disk is full */
+#define BEHIND_NS   (5 * SECOND) /* without room for entries, after which a store counts as behind */
 enum {
     CHANGES_FILE_BYTES = 64 << 20, /* dropping so many changes deletes a file */
     SMALL_BYTES = 16 << 10,        /* a second */
     COPIES = 3,                    /* of a write: in the log, flushed, and compacted */
     BACKOFF_MS = 100,
     PAUSED_BYTES = 8 << 20,
+    SHORT_BYTES = 1 << 30,  /* less room is reported to the other stores */
+    ENTRY_BYTES = 64 << 10, /* the least guess for an entry that a voter lacks */
 };
 
 /* ---- A full disk ---- */
@@ -69,6 +72,13 @@ void region_disk_space_update(struct region_store *rs)
     set_disk_full(rs, paused_by != NULL ||
                           (a->total != 0 && a->available + spare < disk_account_full_below(a)) ||
                           (rs->preallocation.no_room && !had_changes));
+    /* the leaders of other stores may be waiting for a flush here */
+    m->has_waiters |= !rs->stats.disk_full && disk_account_room(a, DISK_FOR_WRITE) == 0;
+    if (!rs->stats.disk_full && disk_account_room(a, DISK_FOR_WRITE) > 0)
+        m->disk.refuses_since = 0;
+    m->disk.others_are_short = false;
+    for (size_t i = 0; i < rs->links.count; i++)
+        m->disk.others_are_short |= rs->links.items[i]->disk.room != 0;
 }
 
 /* Free space that could not be allocated does not count for a while. */
@@ -136,8 +146,41 @@ static bool finishes_batch(const struct region_store *rs, const struct region_wr
     return w->continues_batch && w->began - rs->maintenance.disk.had_room_at < BATCH_NS;
 }
 
-err_t region_disk_space_admit(struct region_store *rs, struct region_write *w, bool grows)
+/* Returns a store without whose room a growing write should not be made; NULL: there is none. */
+static const struct region_link *short_voter(struct region *r, const struct region_write *w)
 {
+    struct region_store *rs = r->rs;
+    const struct region_link *behind = NULL;
+    struct raft_status s;
+    unsigned voters = 0, able = 0;
+    if (!rs->maintenance.disk.others_are_short)
+        return NULL;
+    raft_status(r->raft, &s);
+    for (unsigned i = 0; i < s.conf.n; i++) {
+        const struct raft_peer_status *peer = &s.peers[i];
+        voters += !peer->learner;
+        able += peer->id == r->peer;
+        if (peer->learner || peer->id == r->peer)
+            continue;
+        const struct region_link *link = region_link_of(rs, region_meta_store(&r->meta, peer->id));
+        uint64_t lacked = s.commit > peer->match ? s.commit - peer->match : 0,
+                 before =
+                     rs->stats.uncommitted_bytes - w->cost + lacked * u64_max(w->cost, ENTRY_BYTES);
+        if (link->lost)
+            continue;
+        if (link->disk.room == 0 || link->disk.room - 1 > COPIES * before)
+            able++;
+        else if (!link->disk.falls_behind && peer->state == RAFT_REPLICATE)
+            return link;
+        else
+            behind = link;
+    }
+    return able > voters / 2 ? NULL : behind;
+}
+
+err_t region_disk_space_admit(struct region *r, struct region_write *w, bool grows)
+{
+    struct region_store *rs = r->rs;
     if ((grows || !w->is_urgent) && !passes_pause(rs, grows, w->cost)) {
         rs->stats.refused_disk++;
         return err_set(
@@ -154,18 +197,73 @@ err_t region_disk_space_admit(struct region_store *rs, struct region_write *w, b
                        "another way (deletes and reads are served)",
                        (uintmax_t)((needed + hundredth - 1) / hundredth));
     }
-    if (w->is_urgent || passes(rs, grows ? DISK_FOR_WRITE : DISK_FOR_DELETE,
-                               rs->stats.uncommitted_bytes - w->cost, w->cost))
+    if (w->is_urgent)
+        return ERR_OK;
+    const struct region_link *other = grows ? short_voter(r, w) : NULL;
+    if (other != NULL && other->disk.is_full && other->disk.room == 1) {
+        rs->stats.refused_disk++;
+        return err_set(
+            &w->error, ERR_DISK_FULL,
+            "the disk of store %ju, which has a replica, is nearly full: delete keys, or "
+            "free space there (deletes and reads are served)",
+            (uintmax_t)other->store);
+    }
+    if (other == NULL && passes(rs, grows ? DISK_FOR_WRITE : DISK_FOR_DELETE,
+                                rs->stats.uncommitted_bytes - w->cost, w->cost))
         return ERR_OK;
     w->backoff_ms = BACKOFF_MS;
     return err_set(&w->error, ERR_SERVER_IS_BUSY,
-                   "the disk is nearly full, and writes wait for compactions: nothing was done; if "
-                   "this lasts, write less at a time, drop a namespace, or free other space");
+                   "the disk of store %ju is nearly full, and writes wait for compactions: nothing "
+                   "was done; if this lasts, write less at a time, drop a namespace, or free other "
+                   "space",
+                   (uintmax_t)(other != NULL ? other->store : rs->store_id));
 }
 
-bool region_disk_space_may_append(struct region_store *rs, uint64_t bytes)
+/* ---- Followers ---- */
+
+/* Values never get the room of the compactions: with them the disk would stay full for good. */
+static bool entries_pass(struct region *r, const struct raft_ent *ents, uint32_t n, uint64_t bytes)
 {
-    return bytes == 0 || (passes(rs, DISK_FOR_APPEND,
-                                 rs->log_writer.unwritten + rs->log_writer.received, bytes) &&
-                          passes_pause(rs, /* grows */ false, bytes));
+    struct region_store *rs = r->rs;
+    uint64_t unapplied = u64_max(raft_commit(r->raft), r->applied) - r->applied, stored = 0,
+             before = rs->log_writer.unwritten + rs->log_writer.received + unapplied * bytes / n;
+    if (has_room(rs, DISK_FOR_GROWTH, before, bytes))
+        return true;
+    for (uint32_t i = 0; i < n; i++)
+        stored += ents[i].type == RAFT_ENT_NORMAL
+                      ? command_stored_bytes(bytes_from(ents[i].data, ents[i].len))
+                      : 0;
+    return passes(rs, 2 * stored > bytes ? DISK_FOR_GROWTH : DISK_FOR_APPEND, before, bytes);
+}
+
+bool region_disk_space_may_append(struct region *r, const struct raft_ent *ents, uint32_t n,
+                                  uint64_t bytes)
+{
+    struct region_disk_space *d = &r->rs->maintenance.disk;
+    if (bytes == 0)
+        return true;
+    bool may = entries_pass(r, ents, n, bytes) && passes_pause(r->rs, /* grows */ false, bytes);
+    if (!may && d->refuses_since == 0)
+        d->refuses_since = env_now(r->rs->env);
+    if (may && bytes > SMALL_BYTES)
+        d->refuses_since = 0;
+    return may;
+}
+
+struct region_disk_report region_disk_space_report(const struct region_store *rs)
+{
+    const struct disk_account *a = storage_account(rs->store);
+    uint64_t room = disk_account_room(a, DISK_FOR_WRITE),
+             refuses_since = rs->maintenance.disk.refuses_since,
+             taken = COPIES * (rs->log_writer.unwritten + rs->log_writer.received);
+    bool is_stuck = storage_backlog(rs->store) == ENGINE_BACKLOG_PAUSED ||
+                    (rs->stats.disk_full && disk_account_room(a, DISK_FOR_FILE) == 0);
+    if (room >= SHORT_BYTES && !is_stuck)
+        return (struct region_disk_report){ 0 };
+    return (struct region_disk_report){
+        .room = 1 + (room > taken && !is_stuck ? room - taken : 0),
+        .is_full = rs->stats.disk_full,
+        .falls_behind =
+            is_stuck || (refuses_since != 0 && env_now(rs->env) - refuses_since > BEHIND_NS),
+    };
 }

@@ -5,17 +5,26 @@
  *                        the entries. Meanwhile the store's maintenance hurries
  *   the engine is paused its rows stay in memory. So the disk counts as full, and only a few MiB of deletes and of
  *                        a follower's entries are still taken
+ *   another voter has    each store reports its room once that is short. A leader keeps growing writes within it, so
+ *   less room            that the voter can also apply the deletes that follow. If it has fallen behind all the same,
+ *                        a majority goes on without it
  *
  * A few small writes pass each second even without room, and so do all that the cluster itself needs. */
 #pragma once
 
+#include "region/message.h"
 #include "region/region.h"
+
+struct region;
 
 struct region_disk_space {
     uint64_t changes_bytes; /* of the files of the change log */
     uint64_t had_room_at;   /* env_now() when the disk was last not full */
     uint64_t small_bytes;   /* of the writes that have passed without room in this second */
     uint64_t paused_bytes;  /* of the writes since the engine has paused */
+    uint64_t refuses_since; /* env_now() since when no entries had room; 0: the last ones had */
+    bool
+        others_are_short; /* a store has reported its room since the last measurement, or before it */
     /* Free space that the disk reported when the log last found no room, as under a quota; env_now() of that. */
     uint64_t unusable_bytes, failed_at;
 };
@@ -30,6 +39,8 @@ void region_disk_space_note_no_room(struct region_store *rs);
 void region_disk_space_exhausted(struct region_store *rs);
 
 /* For a leader. Returns ERR_DISK_FULL or ERR_SERVER_IS_BUSY, and sets the write's error, if it has no room. */
-MUST_USE err_t region_disk_space_admit(struct region_store *rs, struct region_write *w, bool grows);
+MUST_USE err_t region_disk_space_admit(struct region *r, struct region_write *w, bool grows);
 /* For a follower. Returns true if it has room for entries of this size. */
-bool region_disk_space_may_append(struct region_store *rs, uint64_t bytes);
+bool region_disk_space_may_append(struct region *r, const struct raft_ent *ents, uint32_t n,
+                                  uint64_t bytes);
+struct region_disk_report region_disk_space_report(const struct region_store *rs);

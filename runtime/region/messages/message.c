@@ -247,7 +247,10 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
                   pb_u64_size(PB_RAFT_BATCH_STARTS, status->starts) +
                   pb_u64_size(PB_RAFT_BATCH_SLOWDOWN, status->slowdown) +
                   pb_u64_size(PB_RAFT_BATCH_BACKGROUND_WRITES, status->background_writes) +
-                  pb_u64_size(PB_RAFT_BATCH_DEBT, status->debt);
+                  pb_u64_size(PB_RAFT_BATCH_DEBT, status->debt) +
+                  pb_u64_size(PB_RAFT_BATCH_DISK_ROOM, status->disk.room) +
+                  pb_u64_size(PB_RAFT_BATCH_DISK_FULL, status->disk.is_full) +
+                  pb_u64_size(PB_RAFT_BATCH_FALLS_BEHIND, status->disk.falls_behind);
     uint8_t *at = buf_reserve(out, size);
     if (at == NULL)
         return ERR_NOMEM;
@@ -260,6 +263,9 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
     pb_put_u64(&at, PB_RAFT_BATCH_SLOWDOWN, status->slowdown);
     pb_put_u64(&at, PB_RAFT_BATCH_BACKGROUND_WRITES, status->background_writes);
     pb_put_u64(&at, PB_RAFT_BATCH_DEBT, status->debt);
+    pb_put_u64(&at, PB_RAFT_BATCH_DISK_ROOM, status->disk.room);
+    pb_put_u64(&at, PB_RAFT_BATCH_DISK_FULL, status->disk.is_full);
+    pb_put_u64(&at, PB_RAFT_BATCH_FALLS_BEHIND, status->disk.falls_behind);
     out->len += size;
     return ERR_OK;
 }
@@ -577,7 +583,13 @@ static bool take_field(struct region_batch_reader *r, const struct pb_field *f)
         r->status.background_writes = f->value != 0;
     else if (f->number == PB_RAFT_BATCH_DEBT)
         r->status.debt = f->value;
-    return f->number > PB_RAFT_BATCH_DEBT || f->type == want;
+    else if (f->number == PB_RAFT_BATCH_DISK_ROOM)
+        r->status.disk.room = f->value;
+    else if (f->number == PB_RAFT_BATCH_DISK_FULL)
+        r->status.disk.is_full = f->value != 0;
+    else if (f->number == PB_RAFT_BATCH_FALLS_BEHIND)
+        r->status.disk.falls_behind = f->value != 0;
+    return f->number > PB_RAFT_BATCH_FALLS_BEHIND || f->type == want;
 }
 
 err_t region_batch_open(struct region_batch_reader *r, struct bytes in, struct err *e)

@@ -84,6 +84,12 @@ MUST_USE err_t region_batch_begin(struct buf *out, uint64_t from_store, uint64_t
  * entry data and `snap_data` together. ERR_NOMEM. */
 MUST_USE err_t region_batch_add(struct buf *out, const struct region_message *m);
 
+/* The fields of proto/raftpb.proto. */
+struct region_disk_report {
+    uint64_t room;
+    bool is_full, falls_behind;
+};
+
 /* What a store reports about itself at the end of a batch. Each field may be 0: not reported. */
 struct region_store_status {
     uint64_t clock_us; /* the sender's wall clock */
@@ -100,6 +106,7 @@ struct region_store_status {
     uint64_t slowdown;      /* of the sender's background work (governor.h) */
     bool background_writes; /* the sender has just proposed some */
     uint64_t debt;          /* of the sender's compactions (throttle.h) */
+    struct region_disk_report disk;
 };
 /* Ends a batch with the status. Even a full batch has room for it. After ERR_NOMEM the batch can be sent without a
  * status. */

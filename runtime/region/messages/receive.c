@@ -73,7 +73,7 @@ static bool limit_entries(struct region *r, struct raft_msg *m)
         m->nents /= 2;
     while (n < m->nents && (n == 0 || bytes + m->ents[n].len <= room))
         bytes += m->ents[n++].len;
-    if (!region_disk_space_may_append(r->rs, bytes))
+    if (!region_disk_space_may_append(r, m->ents, n, bytes))
         return false;
     m->nents = n;
     r->rs->log_writer.received += bytes;
@@ -452,6 +452,8 @@ err_t region_store_receive(struct region_store *rs, uint64_t from, struct bytes 
     region_heartbeat_received(rs, from, reader->status.starts);
     region_background_received(rs, &reader->status);
     link->debt = (struct region_debt){ reader->status.debt, env_now(rs->env) };
+    link->disk = reader->status.disk;
+    rs->maintenance.disk.others_are_short |= link->disk.room != 0;
     if (reader->safe_report.len > 0)
         rc = region_safe_receive(rs, link, reader->safe_report, e);
     prefetch_receivers(rs, reader->rest);

@@ -38,6 +38,7 @@ static void send_batch(struct region_store *rs, struct region_link *link, struct
     status.synced = storage_synced(rs->store);
     status.starts = storage_starts(rs->store)->count;
     region_background_report(rs, &status);
+    status.disk = region_disk_space_report(rs);
     /* if memory runs out, the batch is sent without the status */
     (void)!region_batch_end(batch, &status);
     rs->stats.batches_out++;

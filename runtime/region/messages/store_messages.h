@@ -17,6 +17,7 @@ struct region_link {
     struct buf out;    /* messages of this turn: one batch */
     struct buf urgent; /* those that overtake a backlog: another one */
     struct region_debt debt;
+    struct region_disk_report disk;
     struct region_flow flow;
     /* rs->ticks when the last batch was sent with no backlog before it, and when the last one arrived */
     uint64_t sent, received;

@@ -704,7 +704,7 @@ static err_t check_limits(struct region *r, struct region_write *w)
         !w->is_urgent && !region_share_is_light(rs, w) && region_flow_entry_bytes(r) == 0)
         return refuse_for_links(w, rs->config.busy_backoff_ms);
     bool grows = !is_accepted_when_full(w);
-    err_t rc = region_disk_space_admit(rs, w, grows);
+    err_t rc = region_disk_space_admit(r, w, grows);
     if (rc == ERR_OK)
         rc = region_admit_write(rs, w, grows);
     return rc == ERR_OK ? region_throttle_admit(r, w) : rc;

@@ -127,6 +127,9 @@ MUST_USE err_t command_make_txn(struct command *command, const struct txn_step *
 MUST_USE err_t command_to_txn(struct command *command, uint32_t retention_s, bool keeps_history,
                               struct buf *body, struct err *e);
 
+/* Returns the bytes of the keys and values that the commands of a log entry would store. 0: it is malformed. */
+uint64_t command_stored_bytes(struct bytes entry);
+
 /* The result of a command. Free it with storage_result_free(), because it owns `value`. */
 struct storage_result {
     err_t rc; /* OK, CONFLICT, NOT_FOUND, CORRUPTION, OVERFLOW, ... */

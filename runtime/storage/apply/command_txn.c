@@ -2,6 +2,7 @@
 #include "command_int.h"
 
 #include "base/must.h"
+#include "eventual/row.h"
 #include "txn/step.h"
 
 /* Usually enough for the fields besides key, value and ops. With this room a buffer is allocated only once. */
@@ -63,4 +64,24 @@ err_t command_to_txn(struct command *command, uint32_t retention_s, bool keeps_h
     err_t rc = command_make_txn(command, &step, body, e);
     buf_free(&ops);
     return rc;
+}
+
+uint64_t command_stored_bytes(struct bytes entry)
+{
+    uint16_t count;
+    uint64_t hlc, version, sum = 0;
+    struct command c;
+    struct txn_step step;
+    struct eventual_row row;
+    if (command_take_entry(&entry, &count, &hlc, &version, NULL) != ERR_OK)
+        return 0;
+    while (count-- > 0 && command_take(&entry, &c, NULL) == ERR_OK) {
+        if (c.kind == COMMAND_RAW_PUT || c.kind == COMMAND_CAS || c.kind == COMMAND_ROW ||
+            (c.kind == COMMAND_EVENTUAL && eventual_row_decode(c.value, &row) && !row.deleted))
+            sum += c.key.len + c.value.len;
+        if (c.kind == COMMAND_TXN && txn_step_decode(c.value, &step))
+            for (struct txn_op op; step.ops.len > 0 && txn_take_op(&step.ops, &op);)
+                sum += op.write == TXN_WRITE_PUT ? op.key.len + op.value.len : 0;
+    }
+    return sum;
 }
