@@ -9,6 +9,7 @@ enum {
     MARGIN_MAX = 64 << 20,
     MARGIN_STEPS = 8,  /* the floors are apart by such parts of it */
     WAIVED_SHARE = 16, /* deletes get the room of idle compactions divided by this */
+    RESTING_LOOKS = 5, /* fewer idle ones may be a pause between two compactions */
 };
 
 static uint64_t less(uint64_t a, uint64_t b)
@@ -56,7 +57,8 @@ uint64_t disk_account_room(const struct disk_account *a, enum disk_use use)
 static void update_waived(struct disk_account *a)
 {
     uint64_t spare = less(disk_account_room(a, DISK_FOR_FILE), a->margin / MARGIN_STEPS);
-    a->waived = a->is_busy ? 0 : less(a->compactions, spare - spare / WAIVED_SHARE);
+    a->waived =
+        a->idle_looks < RESTING_LOOKS ? 0 : less(a->compactions, spare - spare / WAIVED_SHARE);
 }
 
 void disk_account_measured(struct disk_account *a, const struct disk_measurement *m)
@@ -75,7 +77,7 @@ void disk_account_compactions(struct disk_account *a, uint64_t bytes, uint64_t u
 {
     a->compactions = bytes + unflushed;
     a->at_rest = is_busy ? u64_min(a->at_rest, bytes) : bytes;
-    a->is_busy = is_busy;
+    a->idle_looks = is_busy ? 0 : (unsigned)u64_min(a->idle_looks + 1, RESTING_LOOKS);
     update_waived(a);
 }
 

@@ -47,6 +47,10 @@ TEST(deletes_wait_only_for_an_engine_that_works)
     disk_account_compactions(&a, 100 * MIB, 0, /* is_busy */ true);
     CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), 0);
     disk_account_compactions(&a, 100 * MIB, 0, /* is_busy */ false);
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), 0);
+    for (unsigned looks = 0; looks < 5; looks++)
+        disk_account_compactions(&a, 100 * MIB, 0, /* is_busy */ false);
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_GROWTH), 0);
     uint64_t room = disk_account_room(&a, DISK_FOR_DELETE);
     CHECK(room > MIB && room < 4 * MIB);
     CHECK_EQ(disk_account_room(&a, DISK_FOR_WRITE), 0);

@@ -126,9 +126,10 @@ static void add_replaced(struct replaced_rows *rows, struct bytes key, struct by
 static bool has_room_for_history(const struct apply *apply, size_t bytes)
 {
     enum { ALWAYS_BYTES = 256 << 10 };
-    const struct disk_account *account = ((struct engine_front *)apply->engine)->tables.account;
+    const struct write_back *tables = &((struct engine_front *)apply->engine)->tables;
     bytes += apply->replaced.bytes;
-    return bytes <= ALWAYS_BYTES || 2 * bytes <= disk_account_room(account, DISK_FOR_APPEND);
+    return !tables->is_paused && (bytes <= ALWAYS_BYTES ||
+                                  2 * bytes <= disk_account_room(tables->account, DISK_FOR_APPEND));
 }
 
 /* A small step can replace thousands of large values. So their history may be written ahead, in batches of its own:

@@ -184,6 +184,11 @@ static void rocks_close(struct engine *engine)
         on_exit(exit_without_closing, NULL);
         return;
     }
+    if (engine->db != NULL) {
+        env_lock_enter(engine->lock);
+        engine->is_closing = true;
+        env_lock_leave(engine->lock);
+    }
     for (size_t i = 0; i < engine->handle_count; i++)
         rocksdb_column_family_handle_destroy(engine->handles[i]);
     free(engine->handles);
@@ -237,7 +242,8 @@ static err_t open_db(struct engine *engine, const struct engine_config *config, 
     engine->file_options = must_have(rocksdb_options_create_copy(all.plain));
     engine_rocks_space_open(engine, &all, config->holds_compactions);
     engine_rocks_pace_open(engine, &all);
-    rocksdb_options_t *unused = engine_rocks_pause_options(&all, engine_rocks_jobs(config));
+    engine->jobs = engine_rocks_jobs(config);
+    rocksdb_options_t *unused = engine_rocks_pause_options(&all, engine->jobs);
     struct families families;
     rc = families_init(&families, config->path, found, &all, test_options, e);
     if (rc == ERR_OK) {
@@ -391,9 +397,11 @@ static err_t write_unnumbered_row(struct engine *engine, struct bytes key, struc
 }
 
 /* RocksDB's property gives only the number of failures. To get the error itself, this function writes a row: RocksDB
- * refuses the write with that error. It accepts it if only a compaction has run out of disk space. */
+ * refuses the write with that error. It accepts it if only a compaction has run out of disk space. But then it fails
+ * all compactions, one a second, until the disk has room for the inputs of that one. Only a reopen ends that sooner. */
 err_t engine_rocks_check_background(struct engine *engine, struct err *e)
 {
+    enum { FAILED_COMPACTIONS_MAX = 10 };
     if (engine->front.tables.is_paused)
         return err_set(e, ERR_DISK_FULL, "%s", engine->pause.cause.msg);
     uint64_t errors = engine_rocks_property(engine, ROCKS_BACKGROUND_ERRORS);
@@ -402,6 +410,11 @@ err_t engine_rocks_check_background(struct engine *engine, struct err *e)
     err_t rc = write_unnumbered_row(engine, bytes_from("fill", 4), (struct bytes){ 0 }, e);
     if (rc != ERR_OK)
         return err_wrap(e, rc, "RocksDB could not flush or compact (%ju times)", (uintmax_t)errors);
+    if (errors > FAILED_COMPACTIONS_MAX) {
+        struct err cause;
+        rc = err_set(&cause, ERR_RESOURCE_EXHAUSTED, "a compaction: No space left on device");
+        return engine_rocks_pause_if_short(engine, rc, &cause, e);
+    }
     engine->harmless_errors = errors;
     return ERR_OK;
 }

@@ -57,6 +57,8 @@ struct rocks_space {
     _Atomic uint64_t usual_level_bytes,
         flush_bytes;        /* as in rocks_sizes, for this store and disk */
     uint64_t running_bytes; /* the most that a compaction may write that has not ended */
+    _Atomic uint64_t
+        claimed_bytes; /* the same for other threads; 0 while there is plenty of room */
     /* the sums of the files without statistics: guess_statistics() */
     struct rocks_unknown {
         uint64_t bytes, puts, deletions;
@@ -101,6 +103,8 @@ struct engine {
     struct engine_front front;
     struct env *env;
     struct env_lock *lock; /* for `front`, and for waiting in pause_for() */
+    bool is_closing;       /* needs `lock`: compactions may no longer use `handles` */
+    int jobs;
     rocksdb_t *db;
     /* known families in the order of enum engine_family, then unknown ones */
     rocksdb_column_family_handle_t **handles;
@@ -247,6 +251,8 @@ rocksdb_options_t *engine_rocks_options_of(const struct rocks_options *all,
 MUST_USE err_t engine_rocks_start_compaction_threads(struct env *env,
                                                      const struct engine_config *config,
                                                      struct err *e);
+/* Sizes the pools of the process. New threads get the caller's priority. `is_serial`: one compaction runs at a time. */
+void engine_rocks_set_threads(int jobs, bool is_serial);
 /* Lets the compactions of the families with these options pause, from the first engine_rocks_pace_update() on. */
 void engine_rocks_pace_open(struct engine *engine, const struct rocks_options *all);
 struct env_budget *engine_rocks_budget(struct engine *engine);

@@ -1,9 +1,10 @@
 /* Makes flushes and compactions yield to requests: both by a low priority, compactions also by pauses (env_pace()).
- * The same filter drops old history. */
+ * The same filter drops old history, and lets a compaction wait for its room. */
 #include <rocksdb/c.h>
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/must.h"
 #include "engine_rocks.h"
 #include "layout.h"
@@ -20,14 +21,19 @@ struct thread_start {
     int count;
 };
 
-static void start_threads(struct env_job *job)
+void engine_rocks_set_threads(int jobs, bool is_serial)
 {
     rocksdb_env_t *pools = must_have(rocksdb_create_default_env());
-    int jobs = container_of(job, struct thread_start, job)->count;
     int flushes = jobs > 4 ? jobs / 4 : 1; /* as RocksDB divides them */
     rocksdb_env_set_high_priority_background_threads(pools, flushes);
-    rocksdb_env_set_low_priority_background_threads(pools, jobs - flushes);
+    rocksdb_env_set_low_priority_background_threads(pools, is_serial ? 1 : jobs - flushes);
     rocksdb_env_destroy(pools); /* only the handle: the pools belong to the process */
+}
+
+static void start_threads(struct env_job *job)
+{
+    engine_rocks_set_threads(container_of(job, struct thread_start, job)->count,
+                             /* is_serial */ false);
 }
 
 static void threads_started(struct env_job *job)
@@ -104,6 +110,25 @@ static unsigned char drop_old_row(void *user, int level, const char *key, size_t
     return ns != 0 && slot != NULL && slot->ns == ns && stamp <= slot->stamp;
 }
 
+/* ---- Room ---- */
+
+/* An iterator keeps the inputs of the compactions that end while it is open. So a long scan lets a chain of small
+ * compactions fill the disk, faster than engine_rocks_reclaim() could hold them. */
+static void await_room(struct engine *engine)
+{
+    enum { POLL_MS = 20, POLLS = 3000 };
+    if (engine->space.claimed_bytes == 0)
+        return;
+    env_lock_enter(engine->lock);
+    for (unsigned i = 0; i < POLLS && !engine->is_closing &&
+                         engine_rocks_lacking(engine, engine->space.claimed_bytes) > 0 &&
+                         engine_rocks_property_sum(engine, "rocksdb.total-sst-files-size") >
+                             engine_rocks_property_sum(engine, ROCKS_FILES_BYTES);
+         i++)
+        (void)env_lock_wait(engine->lock, POLL_MS * MS);
+    env_lock_leave(engine->lock);
+}
+
 /* ---- The filters ---- */
 
 static const char *filter_name(void *user)
@@ -114,6 +139,7 @@ static const char *filter_name(void *user)
 
 static struct compaction *compaction_new(struct engine *engine)
 {
+    await_room(engine);
     struct compaction *c = must_malloc(sizeof *c);
     *c = (struct compaction){ engine, engine->pace };
     return c;

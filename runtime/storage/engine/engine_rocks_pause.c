@@ -3,7 +3,7 @@
  *   running --RocksDB refuses a write--> paused --there is room--> may_reopen --close, open, apply the log--> running
  *
  * A paused engine passes no rows to RocksDB. Reads see its memtables and the tables as before, and `durable` stays.
- * A compaction that runs out of space pauses nothing by itself: RocksDB deletes its files, and goes on.
+ * After a compaction has run out of space, the engine pauses only if the next ones keep failing.
  *
  * RocksDB could repeat the flush, but only for ENOSPC, and not safely:
  *
@@ -131,6 +131,9 @@ void engine_rocks_reclaim_or_wait(struct engine *engine, struct engine_reclaim *
     if (engine->front.tables.is_paused) {
         if (engine->pause.calm_calls < CALM_CALLS)
             engine->pause.calm_calls = has_room(engine) ? engine->pause.calm_calls + 1 : 0;
+        if (r->full != ENGINE_FULL_NONE)
+            r->full_lacks_bytes = engine_rocks_unflushed_bytes(engine) + SPARE_BYTES;
+        r->full = ENGINE_FULL_NONE;
         r->is_busy = false;
         return;
     }

@@ -45,7 +45,8 @@ enum {
     FLUSH_STEPS = 200000, /* tombstones times the scans of a call */
     STARTS_MAX = 16,      /* compactions that one call requests for a family */
     ANY_COMPACTION_BYTES = 2 * GARBAGE_COMPACTION_BYTES, /* the inputs may exceed their limit */
-    NEVER = 1000,                                        /* files in level 0 */
+    SHORT_BYTES = 1 << 30, /* with less room, compactions run one at a time, and flushes early */
+    NEVER = 1000,          /* files in level 0 */
     /* A start reads the whole manifest. A new one begins with the list of all files, which must be far smaller. */
     MANIFEST_MIN = 2 << 20,
     SCAN_CALLS = 30,                   /* see rocks_space.scanned */
@@ -736,6 +737,10 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
     }
     s->running_bytes = u64_max(s->running_bytes, automatic);
     r->compaction_bytes = u64_max(largest + second, s->running_bytes);
+    /* A compaction keeps all files that its family had at its start, also the inputs of those that run beside it. */
+    bool is_short = engine_rocks_lacking(engine, u64_max(SHORT_BYTES, 4 * r->compaction_bytes)) > 0;
+    engine_rocks_set_threads(engine->jobs, /* is_serial */ is_short);
+    s->claimed_bytes = is_short ? s->running_bytes : 0;
     return waits;
 }
 
@@ -787,7 +792,8 @@ void engine_rocks_reclaim(struct engine *engine, struct engine_reclaim *r)
     s->surveyed.calls = 0;
     /* Writes may be refused only because the memtables need room, and then nothing else flushes them. */
     flush =
-        flush || (r->disk_full && r->unflushed_bytes >= u64_min(4 << 20, engine->sizes.file / 2));
+        flush || (r->disk_full && r->unflushed_bytes >= u64_min(4 << 20, engine->sizes.file / 2) &&
+                  engine_rocks_lacking(engine, SHORT_BYTES) > 0);
     if (flush)
         start_flush(engine, r);
 }
