@@ -60,7 +60,7 @@ class Rows:
                 for key in keys:
                     batch.delete(key)
 
-    def scan(self) -> Iterator[tuple[bytes, bytes]]:
+    def scan(self, may_write: bool) -> Iterator[tuple[bytes, bytes]]:
         return self.db.scan()
 
     def put(self, expiry: float = math.inf) -> None:
@@ -82,10 +82,10 @@ class Rows:
         self.remove(keys, as_range)
         self.doubtful.difference_update(keys)
 
-    def check(self) -> set[bytes]:
+    def check(self, may_write: bool) -> set[bytes]:
         """Reads all rows, and returns the stored keys that have expired."""
         missing = set(self.stored)
-        for key, value in self.scan():
+        for key, value in self.scan(may_write):
             if key not in self.stored and key not in self.doubtful:
                 raise Failure(f"a deleted key is back: {key[:16].hex()}")
             if value != self.value(key):
@@ -130,8 +130,10 @@ class RedisRows(Rows):
             for start in range(0, len(keys), 200):
                 client.delete(*keys[start:start + 200])
 
-    def scan(self) -> Iterator[tuple[bytes, bytes]]:
+    def scan(self, may_write: bool) -> Iterator[tuple[bytes, bytes]]:
+        """SCAN stores its cursors."""
         with self.client() as client:
-            keys, step = list(client.scan_iter(count=500)), self.batch_rows
+            keys = list(client.scan_iter(count=500) if may_write else self.stored)
+            step = self.batch_rows
             for some in (keys[start:start + step] for start in range(0, len(keys), step)):
                 yield from (row for row in zip(some, client.mget(some)) if row[1] is not None)

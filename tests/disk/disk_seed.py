@@ -11,9 +11,10 @@ The checks:
   for at most PATIENCE_SECONDS in all. Nobody compacts, or removes BALLAST. Tombstones that
   outlast the test are subtracted from what was freed.
 
-A foreign file that is there from the start excuses nothing. A visitor is a file that takes every
-free block for some seconds. While it is there, puts and deletes may fail in any way and no node is
-killed, but reads are served and no node exits. Once it has gone, all checks apply again.
+A foreign file that is there from the start excuses nothing, unless the rows that remain in the end
+do not fit beside it. A visitor is a file that takes every free block for some seconds.
+While it is there, puts and deletes may fail in any way and no node is killed, but reads are served
+and no node exits. Once it has gone, all checks apply again.
 """
 
 import contextlib
@@ -78,10 +79,15 @@ class Seed:
                 self.waited(what, time.monotonic() - began, error)
             time.sleep(0.5)
 
-    def check(self) -> set[bytes]:
+    def check(self, may_write: bool = True) -> set[bytes]:
         """Only the replicas of an eventual namespace may lag."""
         lags = self.draw.mode == "eventual" and self.draw.nodes > 1
-        return self.served("a read", self.rows.check, Failure if lags else flotilla.Error)
+        return self.served("a read", lambda: self.rows.check(may_write),
+                           Failure if lags else flotilla.Error)
+
+    def await_starts(self) -> None:
+        for node in self.nodes:
+            self.served("a start", lambda: run(PROGRAM, "-e", node.address, "status"), Failure)
 
     def create_namespace(self) -> None:
         name = f"rows-{self.drops}"
@@ -117,7 +123,7 @@ class Seed:
             for node in self.nodes if mishap == "kill all" else some[:1]:
                 node.kill(OUTAGE_SECONDS if mishap == "outage" else 0)
             return
-        self.served("healthy regions", lambda: self.command("region", "check"), Failure)
+        self.await_starts()
         end = time.monotonic() + VISIT_SECONDS
         while time.monotonic() < end:
             for node in some:
@@ -127,7 +133,7 @@ class Seed:
                 request()
             except flotilla.Error:
                 time.sleep(0.2)
-        self.check()
+        self.check(may_write=False)
         self.say("the visitor leaves nodes " + " ".join(node.disk.name for node in some))
         for node in some:
             (node.disk / "visitor").unlink()
@@ -238,10 +244,12 @@ class Seed:
             self.check()
             freed = self.free(plan)
         self.fill(freed // 2, None)
+        if freed // 2 < 3 * self.draw.uneven_mib * MIB:  # the rows do not fit on the smallest disk
+            for node in self.nodes:
+                (node.disk / "foreign").unlink()
         self.served("healthy regions", lambda: self.command("region", "check"), Failure)
         self.check()
-        for node in self.nodes:
-            self.served("a start", lambda: run(PROGRAM, "-e", node.address, "status"), Failure)
+        self.await_starts()
         for node in self.nodes:
             node.process.child.terminate()
         for node in self.nodes:

@@ -400,6 +400,7 @@ static void propose(struct procedure_queue *q)
     w->commands = commit->entry.commands;
     w->bodies = commit->entry.bodies;
     w->count = commit->entry.count;
+    commit->hold.may_grow = !q->batch.stage.limits.is_disk_full;
     w->deadline = env_now(q->owner->node->env) + HOLD_NS;
     q->sent = commit;
     q->next = &q->commits[commit == &q->commits[0]];
@@ -491,6 +492,7 @@ static err_t renew_stage(struct procedure_queue *q, struct err *e)
         procedure_stage_open(p, ns, /* needs_time */ true, !q->runs_without_app, &stage, e) !=
             ERR_OK)
         return e->code;
+    stage.limits.is_disk_full |= region_voters_are_full(p->node->regions, q->id[0]);
     stage.draft = b->stage.draft;
     b->stage.draft = NULL;
     procedure_stage_close(&b->stage);

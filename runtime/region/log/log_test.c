@@ -2,6 +2,7 @@
  * start again. */
 #include "testing/fixture_change.inc"
 
+#include "region/hold.h"
 #include "storage/disk_account.h"
 
 /* Returns how many entries of the first waiting append are already in a batch. */
@@ -213,28 +214,34 @@ TEST(log_gets_only_small_entries_while_compactions_have_the_room)
     buf_free(&body);
 }
 
-TEST(log_grows_only_as_far_as_each_voter_has_room)
+static void fill_to_4_percent(struct cluster *c, struct machine *m)
+{
+    uint64_t available, total;
+    CHECK_EQ(env_disk_free(m->env, "/store", &available, &total, NULL), ERR_OK);
+    m->regions->config.disk_reserve_percent = 10;
+    sim_disk_set_capacity(m->disk, (total - available) * 100 / 96);
+    run_for(c, 3 * SECOND);
+}
+
+TEST(log_grows_only_while_a_majority_has_room)
 {
     struct cluster *c = cluster_new(10);
-    struct machine *m = leader(c), *f = follower(c, 1);
+    struct machine *m = leader(c), *f = follower(c, 1), *g = machine(c, 1 + 2 + 3 - m->id - f->id);
     struct put big;
     struct buf body = { 0 };
-    uint64_t available, total;
     put_many(m, 10);
     settle(c, 1, STORES_1_TO_3);
-    CHECK_EQ(env_disk_free(f->env, "/store", &available, &total, NULL), ERR_OK);
-    f->regions->config.disk_reserve_percent = 10;
-    sim_disk_set_capacity(f->disk, (total - available) * 100 / 96);
-    run_for(c, 3 * SECOND);
+    fill_to_4_percent(c, f);
+    put_big(c, m, 40 << 10);
+    CHECK(!region_voters_are_full(m->regions, 1));
+    fill_to_4_percent(c, g);
     big_start(m, &big, &body, 40 << 10);
     CHECK(big.done && big.write.rc == ERR_DISK_FULL);
-
-    /* A store that can take nothing at all is as good as down. */
-    sim_disk_set_capacity(f->disk, total - available);
+    CHECK(region_voters_are_full(m->regions, 1));
+    sim_disk_set_capacity(f->disk, 0);
+    sim_disk_set_capacity(g->disk, 0);
     run_for(c, 3 * SECOND);
     put_big(c, m, 40 << 10);
-    sim_disk_set_capacity(f->disk, total);
-    run_for(c, 10 * SECOND);
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     cluster_free(c);

@@ -153,7 +153,8 @@ void region_log_trim_tick(struct region_store *rs)
         cached_bytes += r->log.entries.bytes;
         region_window_trim(r);
         region_log_find_replicated(r);
-        release_entries(r, is_too_long || (is_long && !log_is_cheaper(r)));
+        release_entries(r, is_long && (is_too_long || !log_is_cheaper(r)) &&
+                               !region_disk_space_awaits_members(r));
     }
     rs->stats.cache_bytes = cached_bytes;
 }

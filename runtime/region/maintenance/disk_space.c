@@ -2,7 +2,9 @@
 
 #include "base/duration.h"
 #include "base/u64.h"
+#include "region/hold.h"
 #include "storage/disk_account.h"
+#include "storage/retention.h"
 
 #define UNUSABLE_NS (600 * SECOND)
 #define BATCH_NS    (10 * SECOND) /* for which the rests of batches may follow when the disk is full */
@@ -12,8 +14,10 @@ enum {
     SMALL_BYTES = 16 << 10,        /* a second */
     COPIES = 3,                    /* of a write: in the log, flushed, and compacted */
     BACKOFF_MS = 100,
+    AWAITED_BYTES = 8 << 20,
     PAUSED_BYTES = 8 << 20,
     SHORT_BYTES = 1 << 30,  /* less room is reported to the other stores */
+    LACKED_ENTRIES = 4,     /* by which deletes may be ahead of a voter without room */
     ENTRY_BYTES = 64 << 10, /* the least guess for an entry that a voter lacks */
 };
 
@@ -65,10 +69,11 @@ void region_disk_space_update(struct region_store *rs)
         m->disk.changes_bytes +
         (m->storage.engine.running_compactions > 0 && !rs->stats.disk_full ? a->compactions : 0);
     const struct err *paused_by = m->storage.engine.paused_by;
-    if (paused_by != NULL && rs->stats.storage.engine.paused_by == NULL)
+    if (paused_by != NULL && !m->disk.is_paused)
         logger_error(rs->log,
                      "a flush has failed: the store serves reads, and resumes when there is room",
                      logger_err(paused_by));
+    m->disk.is_paused = paused_by != NULL;
     set_disk_full(rs, paused_by != NULL ||
                           (a->total != 0 && a->available + spare < disk_account_full_below(a)) ||
                           (rs->preallocation.no_room && !had_changes));
@@ -122,6 +127,13 @@ static bool passes(struct region_store *rs, enum disk_use use, uint64_t before, 
     return false;
 }
 
+/* True if there is not even room for the log, and nothing is under way that could free some. */
+static bool is_exhausted(const struct region_store *rs)
+{
+    const struct disk_account *a = storage_account(rs->store);
+    return rs->stats.disk_full && a->idle_looks > 1 && disk_account_room(a, DISK_FOR_FILE) == 0;
+}
+
 static bool may_use_reserve(const struct region_store *rs)
 {
     const struct disk_account *a = storage_account(rs->store);
@@ -146,11 +158,19 @@ static bool finishes_batch(const struct region_store *rs, const struct region_wr
     return w->continues_batch && w->began - rs->maintenance.disk.had_room_at < BATCH_NS;
 }
 
-/* Returns a store without whose room a growing write should not be made; NULL: there is none. */
-static const struct region_link *short_voter(struct region *r, const struct region_write *w)
+/* A delete only keeps pace with a voter that waits for its compactions. */
+static bool voter_has_room(const struct region *r, uint64_t cost, bool grows, uint64_t room,
+                           uint64_t lacked)
+{
+    uint64_t before = r->rs->stats.uncommitted_bytes - cost + lacked * u64_max(cost, ENTRY_BYTES);
+    return room > COPIES * before || (!grows && lacked <= LACKED_ENTRIES);
+}
+
+/* Returns a store for whose room a write must wait; NULL: there is none. `cost` is part of the uncommitted bytes. */
+static const struct region_link *short_voter(struct region *r, uint64_t cost, bool grows)
 {
     struct region_store *rs = r->rs;
-    const struct region_link *behind = NULL;
+    const struct region_link *left_behind = NULL;
     struct raft_status s;
     unsigned voters = 0, able = 0;
     if (!rs->maintenance.disk.others_are_short)
@@ -163,19 +183,30 @@ static const struct region_link *short_voter(struct region *r, const struct regi
         if (peer->learner || peer->id == r->peer)
             continue;
         const struct region_link *link = region_link_of(rs, region_meta_store(&r->meta, peer->id));
-        uint64_t lacked = s.commit > peer->match ? s.commit - peer->match : 0,
-                 before =
-                     rs->stats.uncommitted_bytes - w->cost + lacked * u64_max(w->cost, ENTRY_BYTES);
+        uint64_t lacked = s.commit > peer->match ? s.commit - peer->match : 0;
         if (link->lost)
             continue;
-        if (link->disk.room == 0 || link->disk.room - 1 > COPIES * before)
+        if (link->disk.room == 0 || voter_has_room(r, cost, grows, link->disk.room - 1, lacked))
             able++;
-        else if (!link->disk.falls_behind && peer->state == RAFT_REPLICATE)
-            return link;
+        else if (link->disk.falls_behind || peer->state != RAFT_REPLICATE ||
+                 (grows && link->disk.is_full))
+            left_behind = link;
         else
-            behind = link;
+            return link;
     }
-    return able > voters / 2 ? NULL : behind;
+    return able > voters / 2 ? NULL : left_behind;
+}
+
+static bool is_full(const struct region_link *link)
+{
+    return link != NULL && link->disk.is_full && link->disk.room == 1;
+}
+
+bool region_voters_are_full(struct region_store *rs, uint64_t region)
+{
+    struct region *r = rs->maintenance.disk.others_are_short ? region_find(rs, region) : NULL;
+    return r != NULL && r->role == RAFT_LEADER &&
+           is_full(short_voter(r, /* cost */ 0, /* grows */ true));
 }
 
 err_t region_disk_space_admit(struct region *r, struct region_write *w, bool grows)
@@ -199,8 +230,10 @@ err_t region_disk_space_admit(struct region *r, struct region_write *w, bool gro
     }
     if (w->is_urgent)
         return ERR_OK;
-    const struct region_link *other = grows ? short_voter(r, w) : NULL;
-    if (other != NULL && other->disk.is_full && other->disk.room == 1) {
+    /* Calls that have run before the disk was full only wait. At their next run, those that shrink the data pass. */
+    bool may_grow = grows || (w->hold != NULL && w->hold->may_grow);
+    const struct region_link *other = short_voter(r, w->cost, may_grow);
+    if (grows && is_full(other)) {
         rs->stats.refused_disk++;
         return err_set(
             &w->error, ERR_DISK_FULL,
@@ -208,9 +241,15 @@ err_t region_disk_space_admit(struct region *r, struct region_write *w, bool gro
             "free space there (deletes and reads are served)",
             (uintmax_t)other->store);
     }
-    if (other == NULL && passes(rs, grows ? DISK_FOR_WRITE : DISK_FOR_DELETE,
+    if (other == NULL && passes(rs, may_grow ? DISK_FOR_WRITE : DISK_FOR_DELETE,
                                 rs->stats.uncommitted_bytes - w->cost, w->cost))
         return ERR_OK;
+    if (other == NULL && is_exhausted(rs)) {
+        rs->stats.refused_disk++;
+        return err_set(&w->error, ERR_DISK_FULL,
+                       "the disk has no room for this write: free space, for example by removing "
+                       "the file BALLAST (reads are served)");
+    }
     w->backoff_ms = BACKOFF_MS;
     return err_set(&w->error, ERR_SERVER_IS_BUSY,
                    "the disk of store %ju is nearly full, and writes wait for compactions: nothing "
@@ -221,49 +260,71 @@ err_t region_disk_space_admit(struct region *r, struct region_write *w, bool gro
 
 /* ---- Followers ---- */
 
-/* Values never get the room of the compactions: with them the disk would stay full for good. */
-static bool entries_pass(struct region *r, const struct raft_ent *ents, uint32_t n, uint64_t bytes)
+static bool is_behind(const struct region_store *rs)
 {
-    struct region_store *rs = r->rs;
-    uint64_t unapplied = u64_max(raft_commit(r->raft), r->applied) - r->applied, stored = 0,
-             before = rs->log_writer.unwritten + rs->log_writer.received + unapplied * bytes / n;
-    if (has_room(rs, DISK_FOR_GROWTH, before, bytes))
-        return true;
-    for (uint32_t i = 0; i < n; i++)
-        stored += ents[i].type == RAFT_ENT_NORMAL
-                      ? command_stored_bytes(bytes_from(ents[i].data, ents[i].len))
-                      : 0;
-    return passes(rs, 2 * stored > bytes ? DISK_FOR_GROWTH : DISK_FOR_APPEND, before, bytes);
+    uint64_t since = rs->maintenance.disk.refuses_since;
+    return since != 0 && env_now(rs->env) - since > BEHIND_NS;
 }
 
-bool region_disk_space_may_append(struct region *r, const struct raft_ent *ents, uint32_t n,
-                                  uint64_t bytes)
+/* Values would use up the room of the compactions, and keep the disk full for good. So they get it only if their region
+ * has long been waiting for this store. */
+static bool entries_pass(struct region *r, const struct raft_msg *m, uint32_t n)
+{
+    struct region_store *rs = r->rs;
+    uint64_t bytes = 0, stored = 0;
+    for (uint32_t i = 0; i < n; i++)
+        bytes += m->ents[i].len;
+    uint64_t unapplied = u64_max(raft_commit(r->raft), r->applied) - r->applied,
+             before = rs->log_writer.unwritten + rs->log_writer.received + unapplied * bytes / n;
+    bool fits = bytes == 0 || has_room(rs, DISK_FOR_GROWTH, before, bytes);
+    for (uint32_t i = 0; !fits && i < n; i++)
+        if (m->ents[i].type == RAFT_ENT_NORMAL)
+            stored += command_stored_bytes(bytes_from(m->ents[i].data, m->ents[i].len));
+    bool grows = 2 * stored > bytes && !(m->commit <= m->index && is_behind(rs));
+    if (!(fits || passes(rs, grows ? DISK_FOR_GROWTH : DISK_FOR_APPEND, before, bytes)) ||
+        (bytes > 0 && !passes_pause(rs, /* grows */ false, bytes)))
+        return false;
+    if (bytes > SMALL_BYTES)
+        rs->maintenance.disk.refuses_since = 0;
+    rs->log_writer.received += bytes;
+    return true;
+}
+
+uint32_t region_disk_space_take_entries(struct region *r, const struct raft_msg *m, uint32_t n)
 {
     struct region_disk_space *d = &r->rs->maintenance.disk;
-    if (bytes == 0)
-        return true;
-    bool may = entries_pass(r, ents, n, bytes) && passes_pause(r->rs, /* grows */ false, bytes);
-    if (!may && d->refuses_since == 0)
+    while (n > 0 && !entries_pass(r, m, n))
+        n /= 2;
+    if (n == 0 && d->refuses_since == 0)
         d->refuses_since = env_now(r->rs->env);
-    if (may && bytes > SMALL_BYTES)
-        d->refuses_since = 0;
-    return may;
+    return n;
 }
 
 struct region_disk_report region_disk_space_report(const struct region_store *rs)
 {
     const struct disk_account *a = storage_account(rs->store);
     uint64_t room = disk_account_room(a, DISK_FOR_WRITE),
-             refuses_since = rs->maintenance.disk.refuses_since,
              taken = COPIES * (rs->log_writer.unwritten + rs->log_writer.received);
-    bool is_stuck = storage_backlog(rs->store) == ENGINE_BACKLOG_PAUSED ||
-                    (rs->stats.disk_full && disk_account_room(a, DISK_FOR_FILE) == 0);
+    bool is_stuck = storage_backlog(rs->store) == ENGINE_BACKLOG_PAUSED || is_exhausted(rs);
     if (room >= SHORT_BYTES && !is_stuck)
         return (struct region_disk_report){ 0 };
     return (struct region_disk_report){
         .room = 1 + (room > taken && !is_stuck ? room - taken : 0),
         .is_full = rs->stats.disk_full,
-        .falls_behind =
-            is_stuck || (refuses_since != 0 && env_now(rs->env) - refuses_since > BEHIND_NS),
+        .falls_behind = is_stuck || is_behind(rs),
     };
+}
+
+bool region_disk_space_awaits_members(struct region *r)
+{
+    struct region_store *rs = r->rs;
+    for (unsigned i = 0; i < r->meta.conf.n; i++) {
+        if (r->meta.store[i] == rs->store_id)
+            continue;
+        const struct region_link *link = region_link_of(rs, r->meta.store[i]);
+        if (link->lost || link->disk.falls_behind)
+            return false;
+    }
+    return rs->maintenance.disk.others_are_short && r->log.replicated >= r->log.released &&
+           storage_log_bytes_after(rs->store, r->meta.id, r->log.replicated) <= AWAITED_BYTES;
 }

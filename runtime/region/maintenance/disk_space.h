@@ -5,11 +5,10 @@
  *                        the entries. Meanwhile the store's maintenance hurries
  *   the engine is paused its rows stay in memory. So the disk counts as full, and only a few MiB of deletes and of
  *                        a follower's entries are still taken
- *   another voter has    each store reports its room once that is short. A leader keeps growing writes within it, so
- *   less room            that the voter can also apply the deletes that follow. If it has fallen behind all the same,
- *                        a majority goes on without it
+ *   another voter has    each store reports its room once that is short. Writes wait for a voter that is making room.
+ *   less room            One that is full falls behind, unless the majority needs it: then the region counts as full
  *
- * A few small writes pass each second even without room, and so do all that the cluster itself needs. */
+ * A few small writes pass each second even without room, and on a leader so do all that the cluster itself needs. */
 #pragma once
 
 #include "region/message.h"
@@ -25,6 +24,7 @@ struct region_disk_space {
     uint64_t refuses_since; /* env_now() since when no entries had room; 0: the last ones had */
     bool
         others_are_short; /* a store has reported its room since the last measurement, or before it */
+    bool is_paused;       /* the engine, as last logged */
     /* Free space that the disk reported when the log last found no room, as under a quota; env_now() of that. */
     uint64_t unusable_bytes, failed_at;
 };
@@ -40,7 +40,8 @@ void region_disk_space_exhausted(struct region_store *rs);
 
 /* For a leader. Returns ERR_DISK_FULL or ERR_SERVER_IS_BUSY, and sets the write's error, if it has no room. */
 MUST_USE err_t region_disk_space_admit(struct region *r, struct region_write *w, bool grows);
-/* For a follower. Returns true if it has room for entries of this size. */
-bool region_disk_space_may_append(struct region *r, const struct raft_ent *ents, uint32_t n,
-                                  uint64_t bytes);
+/* For a follower. Returns how many of the first `n` entries of an append have room. They count as received. */
+uint32_t region_disk_space_take_entries(struct region *r, const struct raft_msg *m, uint32_t n);
 struct region_disk_report region_disk_space_report(const struct region_store *rs);
+/* True if the members lack only a few entries, for which they are making room. A snapshot would need more. */
+bool region_disk_space_awaits_members(struct region *r);

@@ -123,7 +123,8 @@ static void maintenance_done(struct env_job *job)
     }
     region_apply_drain(rs, ENGINE_BACKLOG_SOME);
     start_preallocation(rs, /* is_short */ rs->stats.disk_full || m->has_waiters);
-    start_timer(rs, m->has_waiters || (rs->stats.disk_full && storage_account(rs->store)->is_busy));
+    start_timer(rs, m->has_waiters ||
+                        (rs->stats.disk_full && storage_account(rs->store)->idle_looks == 0));
     m->has_waiters = false;
 }
 

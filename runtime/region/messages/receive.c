@@ -73,11 +73,8 @@ static bool limit_entries(struct region *r, struct raft_msg *m)
         m->nents /= 2;
     while (n < m->nents && (n == 0 || bytes + m->ents[n].len <= room))
         bytes += m->ents[n++].len;
-    if (!region_disk_space_may_append(r, m->ents, n, bytes))
-        return false;
-    m->nents = n;
-    r->rs->log_writer.received += bytes;
-    return true;
+    m->nents = region_disk_space_take_entries(r, m, n);
+    return m->nents > 0 || n == 0;
 }
 
 /* ---- The right receiver ------------------------------------------------------------------- */

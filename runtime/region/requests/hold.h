@@ -16,7 +16,8 @@ struct region_hold {
      * commands, or with an error at any earlier time. ERR_EPOCH_NOT_MATCH: the hold was broken. */
     struct region_write write;
     void (*granted)(struct region_hold *h);
-    uint32_t ns; /* of its commands, and of all that it reads */
+    uint32_t ns;   /* of its commands, and of all that it reads */
+    bool may_grow; /* its commands were not made for a full disk */
 
     size_t bytes_max; /* set before `granted`: of all commands, each with STORAGE_COMMAND_HEADER */
 
@@ -44,3 +45,5 @@ void region_hold_count(struct region_store *rs, uint32_t ns, struct bytes key, s
                        uint32_t rows, size_t bytes, uint32_t commands);
 /* Adds the time that a call has run, if this store has that region. */
 void region_hold_count_cpu(struct region_store *rs, uint32_t ns, struct bytes key, uint64_t cpu_ns);
+/* True if this store leads the region, and too many of the other voters have a full disk for the data to grow. */
+bool region_voters_are_full(struct region_store *rs, uint64_t region);

@@ -205,6 +205,40 @@ TEST(snapshot_on_a_full_disk_delays_only_its_region)
     cluster_free(c);
 }
 
+/* The other stores have deleted most keys, while this one was away with a full disk. */
+TEST(snapshot_without_room_replaces_the_outdated_replica_first)
+{
+    for (int crashes = 0; crashes < 2; crashes++) {
+        struct cluster *c = cluster_of(237, /* stores */ 3, /* behind_max */ 20);
+        struct machine *f = follower(c, 1);
+        uint64_t available, total;
+        put_many(leader(c), 50);
+        settle(c, 1, STORES_1_TO_3);
+        f->isolated = true;
+        put_big(c, leader(c), 300 << 10);
+        write_until_behind(c, f, 1, "k1");
+        CHECK_EQ(env_disk_free(f->env, "/store", &available, &total, NULL), ERR_OK);
+        sim_disk_set_capacity(f->disk, total - available + (200 << 10));
+        f->isolated = false;
+        for (unsigned seconds = 0; info_of(f, 1).id != 0; seconds++) {
+            CHECK(seconds < 120);
+            run_for(c, SECOND);
+        }
+        if (crashes) {
+            machine_crash(f, SIM_CRASH_LOSE);
+            machine_boot(f);
+            sim_disk_set_capacity(f->disk, 0);
+            machine_open(f);
+            CHECK_EQ(info_of(f, 1).id, 0);
+        }
+        sim_disk_set_capacity(f->disk, 0);
+        run_for(c, 30 * SECOND);
+        settle(c, 1, STORES_1_TO_3);
+        compare(c, 1);
+        cluster_free(c);
+    }
+}
+
 /* The leader of a hibernating region got its rows by a snapshot. A power failure loses these rows, and the disk has no
  * space to write them again. The store restarts so quickly that the other stores do not wake the regions that it led.
  * The region must get another leader all the same. */

@@ -12,6 +12,9 @@
  * the stand-in fails, the fetch begins anew with the leader's. A repeated request may begin a second stand-in, with
  * later rows. So each has an id of its own, by which its parts are fetched.
  *
+ * If the disk has no room for the file beside the older replica, that would never get the deletes that free the disk. So
+ * it gives way: a snapshot is installed without a file. This deletes the rows, and keeps the vote.
+ *
  * A snapshot is allowed if it may replace all regions that overlap its range (region_install_is_allowed). A region that
  * must apply a split or a merge first may not be replaced: the snapshot is refused, and the leader offers another one
  * later. */
@@ -36,7 +39,8 @@ enum {
     STUCK_ELECTIONS = 600,
     /* A refused snapshot is offered again within so many election timeouts (send.c). */
     OFFER_ELECTIONS = 9,
-    FAR_MS = 10, /* a leader with a shorter round trip sends its snapshot itself */
+    UNFIT_MAX = 2, /* snapshots without room, after which the older replica gives way */
+    FAR_MS = 10,   /* a leader with a shorter round trip sends its snapshot itself */
 };
 
 struct region_fetch {
@@ -390,6 +394,11 @@ static void install_fetched(struct region_fetch *f)
     fetch_free(f);
 }
 
+static bool is_for_voter(const struct region_snapshot_offer *o)
+{
+    return region_meta_is_voter(&o->meta, o->peer);
+}
+
 /* The history counts for no region's size, so nobody has checked that it fits. The file takes at most a third of the
  * room for writes: the installation needs as much again, and the other regions go on writing. */
 static bool has_room_for_history(const struct region_fetch *f)
@@ -411,7 +420,8 @@ static void write_part_run(struct env_job *job)
     if (!f->last && storage_chunk_is_history(buf_bytes(&f->rows)) && !has_room_for_history(f))
         f->last = f->is_cut = true;
     if (f->rc == ERR_OK)
-        f->rc = disk_account_claim(account, f->rs->env, f->rs->config.path, DISK_FOR_WRITE,
+        f->rc = disk_account_claim(account, f->rs->env, f->rs->config.path,
+                                   is_for_voter(&f->offer) ? DISK_FOR_GROWTH : DISK_FOR_WRITE,
                                    f->rows.len, &f->error);
     if (f->rc != ERR_OK)
         return;
@@ -426,6 +436,9 @@ static void write_part_done(struct env_job *job)
     struct region_fetch *f = container_of(job, struct region_fetch, job);
     if (!job_ended(f))
         return;
+    struct region *r = region_find(f->rs, f->offer.meta.id);
+    if (r != NULL && (f->rc != ERR_OK || f->last))
+        r->unfit_snapshots = f->rc == ERR_DISK_FULL ? r->unfit_snapshots + 1 : 0;
     f->parts++;
     f->retries = 0;
     if (f->rc != ERR_OK || f->given_up)
@@ -533,7 +546,7 @@ static bool gets_slot(struct region_store *rs, const struct region_snapshot_offe
     list_for_each(node, &rs->snapshots.fetches)
         used++;
     bool is_free = used < rs->config.limits.snapshots_in;
-    if (!region_meta_is_voter(&o->meta, o->peer))
+    if (!is_for_voter(o))
         return is_free && rs->ticks >= rs->snapshots.voters_first_until;
     if (!is_free)
         rs->snapshots.voters_first_until =
@@ -547,9 +560,17 @@ static bool can_fetch(struct region_store *rs, const struct region_snapshot_offe
     const struct region *r = region_find(rs, o->meta.id);
     if (r != NULL && region_needs_rows(r) && is_too_old(r, o))
         return false; /* a later snapshot is needed */
-    return !rs->stats.disk_full &&
+    return (!rs->stats.disk_full || is_for_voter(o)) &&
            !region_uninit_needs_later_snapshot(rs, o->meta.id, o->index, o->term) &&
            region_install_is_allowed(rs, &o->meta) && gets_slot(rs, o);
+}
+
+/* The snapshot's last entry was committed without this replica. So a majority of the others has all that it has. */
+static bool gives_way(struct region_store *rs, const struct region_snapshot_offer *o)
+{
+    const struct region *r = region_find(rs, o->meta.id);
+    return r != NULL && r->unfit_snapshots >= UNFIT_MAX && r->damage == NULL &&
+           !region_needs_rows(r) && raft_last(r->raft) < o->index;
 }
 
 /* Handles an offer for which nothing has to be fetched: ignores it, responds that this replica already has the entries,
@@ -651,17 +672,23 @@ void region_fetch_offer(struct region_store *rs, uint64_t store, const struct re
         give_up(older);
     commit_offered_term(rs, &f->offer);
     bool accepted = can_fetch(rs, &f->offer);
+    bool fetches = accepted && !gives_way(rs, &f->offer);
     f->source = leader_of_offer(&f->offer);
-    if (accepted)
+    if (fetches)
         choose_source(f);
-    send_fetch(f, /* reject */ !accepted);
-    if (!accepted) {
-        fetch_free(f);
+    send_fetch(f, /* reject */ !fetches);
+    if (accepted)
+        region_snapshot_file_init(&f->offer.file, rs->env, rs->config.path, m->region_id,
+                                  f->offer.snapshot_id);
+    if (fetches) {
+        list_push_back(&rs->snapshots.fetches, &f->node);
         return;
     }
-    region_snapshot_file_init(&f->offer.file, rs->env, rs->config.path, m->region_id,
-                              f->offer.snapshot_id);
-    list_push_back(&rs->snapshots.fetches, &f->node);
+    if (accepted) {
+        f->offer.file.size = REGION_SNAPSHOT_NO_FILE;
+        region_install_begin(rs, &f->offer);
+    }
+    fetch_free(f);
 }
 
 void region_fetch_close(struct region_store *rs)

@@ -17,6 +17,8 @@
 #include "env/env.h"
 #include "storage/data_files.h"
 
+#define REGION_SNAPSHOT_NO_FILE UINT64_MAX /* as `size`: nothing was fetched, so an import fails */
+
 struct region_snapshot_file {
     struct env *env;
     char *directory, *path;          /* owned */

@@ -215,7 +215,9 @@ static void write_done(struct env_job *job)
         return;
     install->progress_at = install->rs->ticks;
     if (install->step == DONE && install->damaged)
-        suspend(install, "its file is damaged");
+        suspend(install, install->offer.file.size == REGION_SNAPSHOT_NO_FILE
+                             ? "the disk had no room for it, so the outdated replica was deleted"
+                             : "its file is damaged");
     else if (install->step == DONE)
         open_replica(install);
     else

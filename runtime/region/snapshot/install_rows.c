@@ -101,7 +101,7 @@ static void write_part(struct region_install *install)
         return;
     /* ERR_NOT_FOUND: all parts are written. Any other error is the file's fault, unless the storage has failed. */
     install->damaged = install->rc != ERR_NOT_FOUND && is_healthy;
-    if (install->damaged)
+    if (install->damaged && install->offer.file.size != REGION_SNAPSHOT_NO_FILE)
         logger_error(install->rs->log,
                      "the file of a snapshot is damaged: the region needs another one",
                      logger_u64("region", install->offer.meta.id), logger_err(&install->error));
