@@ -5,7 +5,6 @@
 #include "fuzz.h"
 #include "node_int.h"
 #include "pd/metadata.h"
-#include "pd/version.h"
 #include "sim_world/world.h"
 
 enum { OTHER = 2 }; /* a store */
@@ -39,9 +38,7 @@ WRAP(void, node_calls_add, struct node_calls *calls, const struct node_method *r
 
 WRAP(const struct pd_metadata *, node_pd_client_metadata, const struct node_pd_client *a)
 {
-    static const struct pd_metadata m = { .version = PD_VERSION_SURVEY,
-                                          .stores = &other,
-                                          .store_count = 1 };
+    static const struct pd_metadata m = { .stores = &other, .store_count = 1 };
     (void)a;
     return &m;
 }

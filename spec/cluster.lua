@@ -166,7 +166,7 @@ function cluster:view()
     end
   end
   return {
-    now = self.now, session_ms = self.now - self.session_began, decision_id = u64(self.plans), cluster_version = self.cluster_version,
+    now = self.now, session_ms = self.now - self.session_began, decision_id = u64(self.plans),
     store_count = #stores, region_count = #regions,
     stores = function() return each(stores) end,
     regions = function(_, filter)

@@ -6,7 +6,7 @@ local function start_of(namespace) return string.char(0, 0, math.floor(namespace
 -- Runs the pass on one region, in which namespace 5 delays `victim`. Returns the key of its split, and its note.
 local function plan(victim, given)
   local region = setmetatable(given or {}, { __index = { start_key = '', end_key = keys.INF, contention = 0.06, contention_cause = 5,
-    contention_victim = victim, batched_min = 0, batched_max = 0, cluster_version = 7, prefs = {} } })
+    contention_victim = victim, batched_min = 0, batched_max = 0, prefs = {} } })
   local key, note
   local function none() return {} end
   local function regions(_, filter)
@@ -14,7 +14,7 @@ local function plan(victim, given)
     return function() return table.remove(list) end
   end
   splits.run({
-    view = { cluster_version = region.cluster_version, regions = regions },
+    view = { regions = regions },
     stores = { rules = { boundaries = none, list = none, at = function() return region end } },
     result = { max = 16, note = function(_, _, text) note = text end },
     split_once = function(_, _, at) key = at end,
@@ -29,8 +29,8 @@ describe('a region with contention', function()
     assert.equal(start_of(256), (plan(300, { contention_cause = 255 })))
   end)
 
-  it('stays whole after rare delays, during an upgrade, by a rule, or if the boundary exists', function()
-    for _, given in ipairs { { contention = 0.05 }, { cluster_version = 6 }, { prefs = { split = false } }, { end_key = start_of(6) } } do
+  it('stays whole after rare delays, by a rule, or if the boundary exists', function()
+    for _, given in ipairs { { contention = 0.05 }, { prefs = { split = false } }, { end_key = start_of(6) } } do
       assert.is_nil((plan(9, given)))
     end
   end)

@@ -103,10 +103,8 @@ describe('a cluster', function()
   teardown(function() merge.params.cooldown_ms.value = nil end)
 
   -- Creates a cluster, empties its regions, and runs the policy until it proposes nothing more. Returns the cluster.
-  -- `version`: the cluster version, or nil. Merges need version 2.
-  local function emptied(zones, regions, version)
+  local function emptied(zones, regions)
     local c = cluster.new(zones, regions)
-    c.cluster_version = version
     for _, region in ipairs(c.regions) do region.bytes = 1000 end
     c.distinct_zones = true
     c:run(COOLDOWN_MS / 5000)
@@ -124,11 +122,6 @@ describe('a cluster', function()
   it('merges neighbours on different stores', function()
     local c = emptied({ 'a', 'b', 'c', 'a', 'b', 'c' }, 12)
     assert.equal(2, #c.regions)
-  end)
-
-  it('moves no replicas and leaders for merges that the placement driver refuses until an upgrade is finalized', function()
-    local c = emptied({ 'a', 'b', 'c', 'a' }, 20, --[[ version ]] 1)
-    assert.same({ 20, 0 }, { #c.regions, c.merges })
   end)
 
   it('never splits and merges in turn', function()

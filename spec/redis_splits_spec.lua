@@ -9,7 +9,7 @@ local function cut(given)
   local region = {
     start_key = NAMESPACE .. (given.from or ''), end_key = given.to and NAMESPACE .. given.to or keys.INF,
     middle_key = NAMESPACE .. (given.middle or 'bull:mail:events') .. '\0\0001:a:b', samples = {},
-    bytes = given.bytes or 8000, reads_per_s = 0, writes_per_s = given.ops or 0, age_ms = 1,
+    bytes = given.bytes or 8000, reads_per_s = 0, writes_per_s = given.ops or 0, age_ms = 1, contention = 0,
   }
   local function none() return {} end
   local view, key, why = { namespaces = { { id = 2, mode = given.mode or 'redis:600' } } }, nil, nil

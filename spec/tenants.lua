@@ -99,7 +99,7 @@ function tenants:view(has_regions)
     stores[i] = { id = u64(i), state = 'up', cpu = 0, capacity_bytes = 1e12, available_bytes = self.available_bytes,
       expected = { bytes = 0, reads_per_s = 0, ops_per_s = 0 } }
   end
-  return { now = self.now, session_ms = self.now - self.session_began, cluster_version = 7, namespaces = self.namespaces,
+  return { now = self.now, session_ms = self.now - self.session_began, namespaces = self.namespaces,
     trace = self.trace, region_count = has_regions and #self.starts or 0, stores = function() return iterator(stores) end,
     regions = function(_, filter) return regions_of(self, filter.start_key, filter.end_key) end }
 end

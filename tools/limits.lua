@@ -45,7 +45,7 @@ local TEXT = [[
 
 | limit | maximum |
 |---|---|
-| namespaces per cluster | {count NAMESPACES_MAX} at a time, and {count NAMESPACES_EVER_MAX} including all dropped ones. Before cluster version 7: {count NAMESPACES_EARLY_MAX} |
+| namespaces per cluster | {count NAMESPACES_MAX} at a time, and {count NAMESPACES_EVER_MAX} including all dropped ones |
 | namespaces, and users, whose [load](../guides/overload.md) a node keeps counting | the {count TALLY_ROWS_KEPT} busiest |
 | length of a namespace name | {size LAYOUT_NAME_MAX} |
 | `--retention`, which also limits the [history](snapshots.md) | {days MODE_RETENTION_MAX_S} |
@@ -62,22 +62,21 @@ local TEXT = [[
 ## Transactions
 
 A [transaction](transactions.md) that exceeds a limit fails with `TOO_LARGE`. Each get, each condition and each scan
-page (up to 1,000 rows of one region) counts as one *check*. The lower limits in the third column apply until an upgrade
-from 0.3 is finalized.
+page (up to 1,000 rows of one region) counts as one *check*.
 
-| limit | maximum | before cluster version 4 | name in `Status.limit` |
-|---|---|---|---|
-| written keys | {count TXN_WRITES_MAX} | {count TXN_OLD_COUNT_MAX} | `txn_writes_max` |
-| checks | {count TXN_CHECKS_MAX} | {count TXN_OLD_COUNT_MAX} | `txn_checks_max` |
-| total size of the commit | {size TXN_BYTES_MAX} | {size TXN_OLD_BYTES_MAX} | `txn_bytes_max` |
-| size of the written keys, plus 2 bytes per key, plus the largest written value | {size TXN_KEY_BYTES_MAX} | {size TXN_OLD_KEY_BYTES_MAX}, for the keys alone | `txn_key_bytes_max` |
-| value size | [as above](#keys-and-values) | | `txn_value_max` |
-| TTL | [as above](#keys-and-values) | | `ttl_ms_max` |
-| distinct leases | {count TXN_LEASES_MAX} | | `txn_leases_max` |
-| size of the current values of the keys that the transaction locks, touches or sets a TTL on, per region | {size TXN_REWRITE_BYTES_MAX} | | |
-| size of the transaction's part in one region | one log entry: {size COMMAND_ENTRY_MAX}, or a little less than `storage.segment_bytes` | | |
-| client memory per attempt | 64 MiB | | |
-| duration of one attempt | the namespace's `--retention` | | |
+| limit | maximum | name in `Status.limit` |
+|---|---|---|
+| written keys | {count TXN_WRITES_MAX} | `txn_writes_max` |
+| checks | {count TXN_CHECKS_MAX} | `txn_checks_max` |
+| total size of the commit | {size TXN_BYTES_MAX} | `txn_bytes_max` |
+| size of the written keys, plus 2 bytes per key, plus the largest written value | {size TXN_KEY_BYTES_MAX} | `txn_key_bytes_max` |
+| value size | [as above](#keys-and-values) | `txn_value_max` |
+| TTL | [as above](#keys-and-values) | `ttl_ms_max` |
+| distinct leases | {count TXN_LEASES_MAX} | `txn_leases_max` |
+| size of the current values of the keys that the transaction locks, touches or sets a TTL on, per region | {size TXN_REWRITE_BYTES_MAX} | |
+| size of the transaction's part in one region | one log entry: {size COMMAND_ENTRY_MAX}, or a little less than `storage.segment_bytes` | |
+| client memory per attempt | 64 MiB | |
+| duration of one attempt | the namespace's `--retention` | |
 
 ## Procedures
 
@@ -93,7 +92,6 @@ These limits apply to each call of a [stored procedure](procedures.md). A call t
 | bytes read, including the old values of written keys | half of the Lua state's memory limit | `CALL_OVER_BUDGET` |
 | keys written, scheduled or cancelled | {option procedures.writes} | `TOO_LARGE` |
 | bytes written, plus 64 per key | {option procedures.write_bytes} | `TOO_LARGE` |
-| before cluster version 5: size of the written keys, plus 2 bytes per key, plus the largest value | {size TXN_DRAFT_KEY_BYTES_MAX} | `TOO_LARGE` |
 | size of a timer's arguments, including its procedure's name | {size TXN_TIMER_CALL_MAX} | `TOO_LARGE` |
 | the `args` of a [job](app-jobs.md), even after `each` has changed them | {size ARGS_BYTES_MAX} | `CALL_FAILED` |
 | rows that a step of a job reads for `each` | {size job.lua:STEP_BYTES}, plus the row that crosses the limit | none: the job continues in the next step |
@@ -101,8 +99,8 @@ These limits apply to each call of a [stored procedure](procedures.md). A call t
 | number of arguments; nesting depth of their tables | {count ARGUMENTS_MAX}; 31 | `INVALID_ARGUMENT` |
 | size of the results; nesting depth of their tables | {size SCRIPT_APP_VALUES_MAX}; 31 | `CALL_FAILED` |
 | how long results are [kept for a retry](procedures.md#guarantees), unless the client acknowledges them | {count TXN_KEEP_S} s | `RESULT_LOST` is possible after that, although the call was executed |
-| results that a region keeps at a time, each counted as {size RESULTS_WEIGHT_MIN} to {size TXN_OLD_REPLY_MAX} | {size TXN_KEEP_BYTES}, and a quarter more for small ones | `SERVER_IS_BUSY`: nothing was executed, and the client retries |
-| size of the results that are kept for a read-only call, or for any call before cluster version 5 | {size TXN_RESULT_MAX} | `RESULT_LOST`, if the first response is lost |
+| results that a region keeps at a time, each counted as {size RESULTS_WEIGHT_MIN} to {size TXN_WHOLE_REPLY_MAX} | {size TXN_KEEP_BYTES}, and a quarter more for small ones | `SERVER_IS_BUSY`: nothing was executed, and the client retries |
+| size of the results that are kept for a read-only call | {size TXN_RESULT_MAX} | `RESULT_LOST`, if the first response is lost |
 | output of `log()` | {size LOG_BYTES_MAX} | none: the rest is dropped |
 | duration of one attempt of a large or multi-region call | the namespace's `--retention` | `RESOURCE_EXHAUSTED`, after three such attempts |
 | [tables](tables.md) of an app; their fields; their indexes | {count TABLES_MAX}; {count schema.lua:FIELDS_MAX}; {count INDEXES_MAX} | the app does not load |
@@ -120,7 +118,7 @@ A [Redis command](redis.md) that exceeds a limit writes nothing, and its error n
 |---|---|
 | key size of a string | {size STRING_KEY_MAX} |
 | key size of any other type | {size heads.lua:KEY_MAX} |
-| an element, or an entry of a stream | 14.5 MiB. Before cluster version 5: {size TXN_VALUE_MAX} |
+| an element, or an entry of a stream | 14.5 MiB |
 | a hash or set that is stored as [one row](redis.md#performance-and-expensive-commands) | {count PACKED_COUNT_MAX} elements and {size PACKED_BYTES_MAX}, counting 2 extra bytes per element. Fields can have up to 256 bytes. The byte values 254 and 255, which never occur in UTF-8, require separate rows |
 | a string that grows by `APPEND` or `SETRANGE` | {size RESP_BULK_MAX} |
 | a command or a `MULTI` block, as it is sent | 14.5 MiB, and at most a quarter of `redis.memory_bytes` |
@@ -161,9 +159,6 @@ uses. The budget grows in proportion to the node's `memory_bytes`, until that re
 | Lua instructions | 100,000,000 | {count SCRIPT_APP_REDIS_INSTRUCTIONS} | 3,000,000,000 |
 | Lua memory | 32 MiB | 128 MiB | 1 GiB |
 | reply size | {size SCRIPT_APP_REDIS_VALUES_MAX} | 16 MiB | {size TXN_REPLY_MAX} |
-
-Before cluster version 5, a command can write at most {count TXN_DRAFT_KEYS_MAX} rows and {size TXN_DRAFT_BYTES_MAX}.
-Before version 6, a reply is limited to {size SCRIPT_APP_REDIS_VALUES_MAX}.
 
 ## Watches
 

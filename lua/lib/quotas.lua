@@ -19,7 +19,6 @@ local values_of = require 'lib.values'
 
 local quotas = {}
 
-local QUOTAS_VERSION = 7 -- of the cluster
 local UNHEARD_MS = 10000 -- a new PD leader waits at most this long for the first heartbeat of each store
 local SWEEPS = { txn = true, redis = true } -- the modes that remove their tombstones
 local NO_SIZE = { bytes = 0, tombstones = 0, most = math.huge, leaders = {}, boundaries = {} }
@@ -195,7 +194,7 @@ function quotas.run(view, question)
   local is_surveyed = is_informed and view.region_count > 0
   if is_surveyed then
     survey = take_survey(view, question)
-    view.trace.quota_boundaries = view.cluster_version >= QUOTAS_VERSION and boundaries_of(survey) or nil
+    view.trace.quota_boundaries = boundaries_of(survey)
   end
   local params, tenants, earlier = values_of(quota.params), tenants_of(view, question), decisions
   decisions = quota.decide({ now = view.now, store_count = store_count, namespaces = tenants }, params, earlier)

@@ -161,7 +161,6 @@ end
 --- Calls every hook of every rule, also if the view has no region in its scope. Raises the first error.
 ---@param view kv.View  the made-up one of the dry run
 ---@return string? warning
----@return boolean  a hook has read what programs before cluster version 6 lack, so they would refuse the rules
 function rules.try(view)
   local namespaces, stores, has_learners, warning = { default = view.namespaces.default }, {}, false, nil
   for store in view:stores() do stores[#stores + 1] = show(store) end
@@ -172,7 +171,6 @@ function rules.try(view)
     warning = warning or why and ('%s: %s'):format(rule.where(field or ''), why)
   end
   local placed, region, of_view = soft.place(checked, namespaces), assert(view:region(u64(2))), rules.of(view)
-  local reads_cpu = false
   placed:boundaries(view.now, of_view:totals())
   for _, rule in ipairs(placed.rules) do
     local given, scope = rule.given, rule.checked.scope
@@ -185,7 +183,6 @@ function rules.try(view)
         if given[hook] then soft.score({ rule }, hook, store, context) end
       end
     end
-    reads_cpu = reads_cpu or rawget(context.region, 'cpu_ms_per_s') ~= nil -- it keeps what was read, as the totals do
     if given.moves then relations.moves_max(rule, of_view:context()) end
     local prefs = { split_key = { rule }, prefer_replica = {}, prefer_leader = {} }
     if given.split_key then placed:split_key(prefs, scopes.encode(rule.namespace.id, scope.from .. '1')) end
@@ -194,7 +191,7 @@ function rules.try(view)
       warning = rule.checked.where 'may_learn' .. ': may_learn has no effect, because no rule has learners: add `learners = 1`'
     end
   end
-  return warning, reads_cpu or next(of_view:totals()) ~= nil
+  return warning
 end
 
 -- ---- The rules of one plan ----------------------------------------------------------------------------------------

@@ -13,8 +13,6 @@ local values_of = require 'lib.values'
 
 local pass = { name = 'merges', params = merge.params }
 
--- Below this version of the cluster the placement driver refuses merges, so their preparation would go on forever.
-local MERGE_VERSION = 2
 local UNDONE_COOLDOWN_MS = 15000
 
 --- Returns regions that might merge with their right neighbours. Merges that are being prepared come first, or a sample
@@ -69,7 +67,6 @@ end
 ---@param round kv.Round
 ---@param params table
 function pass.run(round, params)
-  if (round.view.cluster_version or MERGE_VERSION) < MERGE_VERSION then return end
   params = for_young_rates(round.view, params)
   local steps, is_preparing = 0, next(round.shared.joining) ~= nil
   for _, left in ipairs(candidates(round, params)) do

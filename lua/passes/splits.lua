@@ -15,7 +15,6 @@ local pass = { name = 'splits', params = split.params, version = 6 } -- as in li
 
 local REGIONS_PER_PROPOSAL = 4 -- so many are considered for each proposal that a plan may make: some cannot be split now
 local REDIS_KEY_REGIONS = 8 -- a key of Redis, or a group, stays whole up to so many times max_bytes: three million members of a sorted set
-local CONTENTION_VERSION = 7 -- of the cluster
 local CONTENTION_MAX = 0.05 -- is exceeded by delays in four seconds in a row, or in more than three of every minute
 local SHARED_REGIONS_MAX = 256 -- that one plan looks at
 
@@ -117,7 +116,7 @@ end
 function pass.run(round, params)
   split_at_boundaries(round, 'rule', round.stores.rules:boundaries())
   split_at_boundaries(round, 'quota', (round.view.trace or {}).quota_boundaries or {}) -- from lib/quotas.lua
-  if (round.view.cluster_version or 0) >= CONTENTION_VERSION then split_between_namespaces(round) end
+  split_between_namespaces(round)
   split_range(round, {}, params)
   for _, rule in ipairs(round.stores.rules:list()) do
     if rule.given.split then split_range(round, rule, rule.given.split --[[@as table]]) end

@@ -112,7 +112,7 @@ end
 ---@return redis.Tree
 function blocks.new(tx, zset)
   return { tx = tx, zset = zset, root = { { fence = '', count = zset.count, weight = UNKNOWN, id = 0, load = 0 } }, last_id = 0,
-    width = 1, block_max = select(4, native.limits()), allowance = 0,
+    width = 1, block_max = select(3, native.limits()), allowance = 0,
     put = function(name, text) tx:put(zset.prefix .. name, text) end }
 end
 

@@ -9,7 +9,7 @@
 --    writes little.
 -- 2. The head's `extra` has a note for each chunk: whether it is pages, and how many of its bits are ones. So BITCOUNT need
 --    not read a string that is larger than the budget of a call.
--- 3. Notes and pages need cluster version 5. A chunk without a note is one row, or none.
+-- 3. Releases before 0.5 wrote no notes. A chunk without a note is one row, or none.
 --
 -- The functions here change the head, and their caller saves it.
 local native = require 'redis.native'
@@ -50,10 +50,6 @@ local function ones_of(text) return native.count_bits(text, 0, 8 * CHUNK - 1) en
 
 -- ---- Notes ----
 
----@param head? redis.Head with chunks
----@return boolean
-function chunks.may_note(head) return head and head.extra ~= '' or (select(3, native.limits())) end
-
 ---@param head redis.Head
 ---@param number integer of a chunk
 ---@return integer note 0: it has none
@@ -74,7 +70,7 @@ end
 ---@param number integer
 ---@param chunk string
 function chunks.note_whole(head, number, chunk)
-  if chunks.may_note(head) then set_note(head, number, IS_WHOLE + ones_of(chunk)) end
+  set_note(head, number, IS_WHOLE + ones_of(chunk))
 end
 
 ---@param head redis.Head
@@ -147,9 +143,6 @@ end
 ---@param page string not shorter than before
 function chunks.write_page(call, head, number, page)
   local chunk_number, row = floor(number / PAGES), page_row(head, number)
-  if not chunks.may_note(head) then
-    return chunks.write(call, head, chunk_number, chunks.overwritten(chunks.read(call, head, chunk_number), number % PAGES * PAGE, page))
-  end
   if note_of(head, chunk_number) < IS_PAGED then divide(call, head, chunk_number) end
   set_note(head, chunk_number, note_of(head, chunk_number) + ones_of(page) - ones_of(call.tx:get(row) or ''))
   call.tx:put(row, page)

@@ -30,7 +30,7 @@ local columns = {}
 ---@return number left of `count`; 0 if the range has ended
 function columns.write(call, head, range, count, skipped, second)
   local is_for_lua = call.is_script or call.is_atomic and not call.session.multi
-  if is_for_lua or head.large or math.min(count, head.count) < select(4, native.limits()) / 4 then return nil, count end
+  if is_for_lua or head.large or math.min(count, head.count) < select(3, native.limits()) / 4 then return nil, count end
   local texts, done = {}, 0
   local page = { prefix = range.prefix, reverse = range.reverse, bytes = rows.PAGE_BYTES }
   while done < count do

@@ -5,7 +5,7 @@
 --   small      only the ends                    there is none: the set is no larger than a block
 --   counted    a width, and the last changes    has all other changes. Only writes of the set change it
 --   rough      the same, with the width 0       has blocks that are too heavy, or no rows yet. A timer cuts it
---   old        only the ends, but many members  is as for `rough`. Such a head is from before cluster version 5
+--   old        only the ends, but many members  is as for `rough`. Such a head is from before release 0.5
 --
 -- 1. The head is written anyway, so changes wait there. Most writes of a large set thus cost no further row.
 -- 2. A change has only as much of its place as tells the parts of the tree apart: the *width*. While the timer makes new
@@ -113,7 +113,7 @@ end)
 -- The copy of a rough set gets a tree of its own.
 function stage.leave_out.zset(call, source, copy)
   if counts.unpack(source).width ~= 0 then return nil end
-  if select(3, limits()) then set_timer(call, copy) end
+  set_timer(call, copy)
   return source.prefix .. 't'
 end
 
@@ -123,8 +123,8 @@ end
 ---@param call redis.Call
 ---@return boolean
 local function may_convert(call)
-  local _, _, has_version_5, _, is_disk_full = limits()
-  return has_version_5 and not is_disk_full and not call.cannot_write
+  local _, _, _, is_disk_full = limits()
+  return not is_disk_full and not call.cannot_write
 end
 
 --- Returns the tree of a set. Without one, the caller counts rows. The command must not have written anything.
@@ -147,7 +147,7 @@ end
 ---@param passed integer
 function counts.await(call, zset, passed)
   if zset.width ~= 0 or call.is_atomic or not may_convert(call) then return end
-  if passed > many((select(4, limits()))) then commands.postpone('.count', zset.row, zset.generation) end
+  if passed > many((select(3, limits()))) then commands.postpone('.count', zset.row, zset.generation) end
 end
 
 -- Writing -------------------------------------------------------------------------------------------------------------
@@ -177,12 +177,10 @@ end
 ---@param call redis.Call
 ---@param zset redis.Zset
 function counts.save(call, zset)
-  local _, _, has_version_5, block_max = limits()
+  local _, _, block_max = limits()
   if zset.fresh then zset.changes, zset.fresh = zset.changes .. concat(zset.fresh), nil end
   if not zset.width then
-    if zset.count > block_max and has_version_5 then flush(call, zset, math.huge) end
-  elseif zset.is_old and not has_version_5 and not call.tx:get(zset.prefix .. 't') then -- another node may know more
-    zset.width, zset.is_old = nil, nil
+    if zset.count > block_max then flush(call, zset, math.huge) end
   elseif zset.count <= block_max / 2 then
     for _, row in ipairs(call.tx:scan { prefix = zset.prefix .. 't' }) do call.tx:delete(row.key) end
     zset.width, zset.is_old = nil, nil
@@ -199,8 +197,8 @@ end
 ---@param suffixes string[]
 ---@param texts string[]
 function counts.store(call, zset, list, suffixes, texts)
-  local _, _, has_version_5, block_max = limits()
-  if #list > block_max and has_version_5 then
+  local _, _, block_max = limits()
+  if #list > block_max then
     local tree, places, weights = blocks.new(call.tx, zset), {}, {}
     for i, element in ipairs(list) do
       local weight = blocks.weight(#element.member)

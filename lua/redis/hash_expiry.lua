@@ -5,7 +5,6 @@ local deadlines = require 'redis.deadlines'
 local elements = require 'redis.elements'
 local hashes = require 'redis.hashes'
 local heads = require 'redis.heads'
-local native = require 'redis.native'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local UNITS = require('redis.expiry').UNITS
@@ -70,9 +69,6 @@ end
 ---@param time integer
 ---@return redis.NewDeadline
 local function new_deadline(call, head, time)
-  if not select(3, native.limits()) then
-    resp.fail 'ERR fields can expire once the upgrade to cluster version 5 is finalized: run `flotilla cluster finalize`'
-  end
   local has_passed = time <= math.max(call.tx.now, head and deadlines.seen(head) or 0)
   -- An early timer sets itself again. But that of expired fields is cancelled if the command overwrites them all.
   local has_timer = head and deadlines.exist(head) and deadlines.first(head) <= time and not deadlines.hide(head)

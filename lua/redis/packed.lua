@@ -6,12 +6,11 @@
 --   \255 red \254 \255 green \254 \255                 a set: its values are empty
 --
 -- 1. UTF-8 has neither of these two bytes, so a plain search finds an element. One that has them is not packed.
--- 2. A collection begins packed, from cluster version 5 on. When packed.put() refuses an element, the caller moves all of
---    them to rows, for good: packed.take().
+-- 2. A collection begins packed. When packed.put() refuses an element, the caller moves all of them to rows, for good:
+--    packed.take().
 --
 -- The functions here change the head, and their caller saves it.
 local NAME_MAX = require('redis.elements').NAME_MAX
-local native = require 'redis.native'
 
 local byte, find, gmatch, sub = string.byte, string.find, string.gmatch, string.sub
 
@@ -50,7 +49,7 @@ end
 ---@return boolean is_done
 function packed.put(head, name, value)
   local text, count = head.extra, head.count
-  if count == 0 and select(3, native.limits()) then text = '\255' end
+  if count == 0 then text = '\255' end
   if text == '' or byte(text) ~= 255 or #name > NAME_MAX or #value > PACKED_BYTES_MAX then return false end
   if find(value, '\255', 1, true) then return false end
   local before, after = locate(text, name)

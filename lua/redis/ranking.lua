@@ -342,7 +342,7 @@ end
 -- Ranks ---------------------------------------------------------------------------------------------------------------
 
 ---@return integer rows that are cheaper to pass than to look up in a tree
-local function near() return floor(select(4, native.limits()) / 4) + 1 end
+local function near() return floor(select(3, native.limits()) / 4) + 1 end
 
 --- Returns how many rows are below a place, by counting them.
 ---@param call redis.Call

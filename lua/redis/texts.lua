@@ -202,7 +202,7 @@ end
 ---@param length integer not less than before
 function texts.patch(call, key, head, pages, length)
   local large = chunked(head)
-  if not large and (length <= BITMAP_WHOLE_MAX or length <= WHOLE_MAX and not chunks.may_note()) then
+  if not large and length <= BITMAP_WHOLE_MAX then
     local value = whole(head)
     for number, page in pairs(pages) do value = overwritten(value, number * PAGE, page) end
     return texts.put(call, key, head, padded(value, length), heads.expiry(call, head))

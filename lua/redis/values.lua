@@ -14,7 +14,6 @@
 --
 -- The functions here change the head, and their caller saves it.
 local name_of = require('redis.elements').name
-local native = require 'redis.native'
 
 local concat, format, match, sub = table.concat, string.format, string.match, string.sub
 
@@ -114,9 +113,6 @@ end
 function values.put(call, head, row, value)
   local tx = call.tx
   if #value <= WHOLE_MAX then return tx:put(row, value) end
-  if not select(3, native.limits()) then
-    error(format('an element has %d bytes: at most %d until the upgrade to cluster version 5 is finalized', #value, WHOLE_MAX), 0)
-  end
   if #value > VALUE_MAX then error(format('an element has %d bytes: at most %d; store it in pieces', #value, VALUE_MAX), 0) end
   local generation = tx:unique()
   for i = 0, (#value - 1) / PART do

@@ -66,9 +66,6 @@ function native.seal(t) end
 ---@return integer namespace  its id
 function native.revision() end
 
----@return integer
-function native.cluster_version() end
-
 --- Returns true if the region of the call's home has just the running revision. The call then commits only while that
 --- holds, and so before any later revision is in all regions.
 ---@return boolean

@@ -175,7 +175,6 @@ function native.announce(class, name, key) end
 --- Returns how much this call may write.
 ---@return integer rows
 ---@return integer bytes
----@return boolean has_version_5 the cluster has
 ---@return integer block_rows of a sorted set that share one count (counts.lua)
 ---@return boolean is_disk_full so the call fails if it makes the data grow
 function native.limits() end

@@ -37,9 +37,5 @@ enum {
      * must fit COMMAND_VALUE_MAX, or it could not be restored. */
     TXN_KEY_BYTES_MAX = 994 << 10,
     TXN_KEY_OVERHEAD = 2,
-    /* The limits before cluster version 4. */
-    TXN_OLD_COUNT_MAX = 1024, /* of checks, and of writes */
-    TXN_OLD_BYTES_MAX = 2 << 20,
-    TXN_OLD_KEY_BYTES_MAX = 32 << 10, /* the written keys alone */
 };
 #define TXN_TTL_MS_MAX (UINT64_C(3650) * 24 * 3600 * 1000)

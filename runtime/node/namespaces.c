@@ -54,8 +54,8 @@ static struct mode parse_mode(struct bytes text)
     return m.merges || m.kind == MODE_DROPPED ? (struct mode){ 0 } : m;
 }
 
-/* Sets n->mode for a mode with buckets. If the request names no slots, a namespace that is not from a backup gets them,
- * unless the cluster is too old. */
+/* Sets n->mode for a mode with buckets. If the request names no slots, a namespace that is not from a backup gets
+ * them. */
 static err_t choose_slots(struct node_namespaces *n, struct node_namespace_create *c,
                           const struct mode *requested)
 {
@@ -63,13 +63,11 @@ static err_t choose_slots(struct node_namespaces *n, struct node_namespace_creat
     bool needs_slots = c->function.len > 0 || requested->kind == MODE_ASSERTION;
     bool names_slots = mode_shown(requested).len < strlen(requested->text);
     struct slots slots = requested->slots;
-    if (!names_slots && needs_slots && !c->restoring &&
-        node_pd_service_check_version(n->node, PD_VERSION_DIVIDED_BUCKETS, &c->error) == ERR_OK)
+    if (!names_slots && needs_slots && !c->restoring)
         slots.bits = slots_default_bits(slots.buckets);
-    c->error = (struct err){ 0 };
     n->mode = mode_make(requested->kind, slots, /* merges */ false);
     if (slots.bits == 0)
-        return node_pd_service_check_version(n->node, PD_VERSION_MODES, &c->error);
+        return ERR_OK;
     if (!needs_slots)
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,
@@ -77,7 +75,7 @@ static err_t choose_slots(struct node_namespaces *n, struct node_namespace_creat
     if (strlen(n->mode.text) > MODE_MAX_LEN)
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
                        "a namespace with slots has at most 999 buckets: leave the slots out");
-    return node_pd_service_check_version(n->node, PD_VERSION_DIVIDED_BUCKETS, &c->error);
+    return ERR_OK;
 }
 
 /* Says why the requested mode is not valid. */
@@ -121,16 +119,10 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
     if (m.kind == MODE_TXN) {
         n->mode =
             m.history_s != 0 ? m : (m.is_redis ? mode_make_redis : mode_make_txn)(m.retention_s);
-        return node_pd_service_check_version(n->node,
-                                             m.is_redis         ? PD_VERSION_REDIS
-                                             : m.history_s != 0 ? PD_VERSION_HISTORY
-                                                                : PD_VERSION_TXN,
-                                             &c->error);
+        return ERR_OK;
     }
     n->mode = mode_make(m.kind, m.slots, /* merges */ c->function.len > 0);
-    return m.kind == MODE_STRONG
-               ? ERR_OK
-               : node_pd_service_check_version(n->node, PD_VERSION_MODES, &c->error);
+    return ERR_OK;
 }
 
 static bool is_standby(const struct node_namespaces *n)
@@ -154,8 +146,6 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
     if (!c->restoring && is_standby(n))
         return err_set(&c->error, ERR_FAILED_PRECONDITION, NODE_IS_STANDBY);
     err_t rc = choose_mode(n, c);
-    if (rc == ERR_OK && c->restoring)
-        rc = node_pd_service_check_version(n->node, PD_VERSION_RESTORE, &c->error);
     if (rc == ERR_OK && c->origin.len > 0)
         rc = node_pd_service_check_version(n->node, PD_VERSION_PLACED, &c->error);
     if (rc != ERR_OK)
@@ -248,8 +238,7 @@ static void create_written(struct region_write *w)
                 "there are %u namespaces, the most that a cluster can have after %u drops: %s",
                 count, dropped,
                 count + dropped >= NAMESPACES_EVER_MAX ? "restore a backup into a new cluster"
-                : count >= NAMESPACES_MAX              ? "drop one"
-                                                       : "finalize the upgrade to allow more");
+                                                       : "drop one");
     } else if (rc != ERR_OK) {
         err_set(&c->error, rc, "namespace %u could not be created: %s", n->id, err_name(rc));
     } else {
@@ -290,8 +279,7 @@ static uint32_t next_id(const struct node_namespaces *n)
     unsigned ever = 0;
     storage_namespaces(n->node->store, count_one, &ever);
     storage_namespaces_dropped(n->node->store, count_one, &ever);
-    if (ever >= NAMESPACES_EARLY_MAX &&
-        node_pd_client_version(n->node->pd_client) >= PD_VERSION_LATE_IDS)
+    if (ever >= NAMESPACES_EARLY_MAX)
         lowest_allowed += NAMESPACES_LATE_ID;
     return next > lowest_allowed ? next : lowest_allowed;
 }

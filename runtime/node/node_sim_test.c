@@ -22,7 +22,6 @@
 #include "storage/engine_mem.h"
 #include "base/pb.h"
 #include "node_int.h"
-#include "pd/version.h"
 #include "cluster/run_operators.h"
 
 enum { STAMPS = 3 }; /* timestamps that an OP_TSO requests */
@@ -624,29 +623,6 @@ TEST(node_announces_the_address_of_the_store_that_its_directory_has)
     c->init.store_id = 1; /* the directory is still that of store 2 */
     run_boot(r);
     CHECK_STR(r->node->advertised, "10.0.0.2:7700");
-    node_close(r->node);
-    sim_world_close(r->machine);
-    run_free(r);
-}
-
-/* During an upgrade, a PD leader of the first release may send merge operators. The store must refuse them until the
- * cluster has PD_VERSION_MERGE. Otherwise writes could be lost, because stores of the first release can mistake a
- * finished merge for a failed one. */
-TEST(node_merges_regions_only_if_the_version_of_the_cluster_allows_it)
-{
-    struct run *r = run_new(/* seed */ 82);
-    run_boot(r);
-    /* its cluster_version is 0 at first */
-    struct node_operators o = { .regions = r->node->regions, .log = r->node->log };
-    struct pd_operator merge = { .id = 1, .kind = PD_OPERATOR_MERGE, .region = 1, .right = 2 };
-    node_operators_run(&o, &merge, 1);
-    CHECK_EQ(o.refused_count, 1);
-    CHECK_EQ(o.refused[0].rc, ERR_UPGRADE_REQUIRED);
-    o.cluster_version = PD_VERSION_MERGE;
-    merge.id = 2;
-    node_operators_run(&o, &merge, 1);
-    /* still refused, because the operator is made up, but no longer because of the version */
-    CHECK(o.refused_count == 2 && o.refused[1].rc != ERR_UPGRADE_REQUIRED);
     node_close(r->node);
     sim_world_close(r->machine);
     run_free(r);

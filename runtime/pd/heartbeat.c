@@ -2,7 +2,6 @@
 
 #include "base/pb.h"
 #include "codec.h"
-#include "pd/version.h"
 
 _Static_assert(PD_HEARTBEAT_REPORT == PB_STORE_HEARTBEAT_REQUEST_REPORTS &&
                    PD_HEARTBEAT_OPERATOR_RESULT == PB_STORE_HEARTBEAT_REQUEST_OUTCOMES,
@@ -131,8 +130,6 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
                                            m->changes_dropped_bytes },
                               .rules_digest = m->rules_digest,
                               .policy_revision = m->policy_revision };
-    if (b.version == 0) /* the first release does not report its version */
-        b.version = b.min_version = PD_VERSION_FIRST;
     read_shown(m->release, b.program.release, sizeof b.program.release);
     read_shown(m->commit, b.program.commit, sizeof b.program.commit);
     for (size_t i = 0; i < m->n_round_trips && i < PD_ROUND_TRIPS_MAX; i++)

@@ -127,6 +127,11 @@ bool pd_is_leader(struct pd *pd)
     return pd->leads;
 }
 
+err_t pd_check_leader(struct pd *pd, struct err *e)
+{
+    return pd_is_leader(pd) ? ERR_OK : err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
+}
+
 /* ---- Creating and closing ----------------------------------------------------------------- */
 
 struct pd *pd_new(struct env *env, struct logger *log, const struct pd_system *system,

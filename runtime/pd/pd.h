@@ -68,6 +68,8 @@ void pd_close(struct pd *pd); /* NULL is allowed */
 /* Returns true if this store is the PD leader. First begins or ends the PD session if the leadership of region 1 has
  * changed. */
 bool pd_is_leader(struct pd *pd);
+/* The same, with an error: ERR_NOT_LEADER. */
+MUST_USE err_t pd_check_leader(struct pd *pd, struct err *e);
 
 /* ---- Stores ------------------------------------------------------------------------------- */
 
@@ -121,7 +123,7 @@ MUST_USE err_t pd_unrevoke(struct pd *pd, const struct pd_revocation *one, struc
 /* ---- Replicas of a namespace (replica_counts.h) --------------------------------------------------- */
 
 /* Sets how many replicas a namespace has; 0: as many as are configured. A change is durable after pd_wait().
- * ERR_INVALID_ARGUMENT: more than PD_REPLICAS_MAX. Other errors: those of pd_check_version() (version.h). */
+ * ERR_INVALID_ARGUMENT: more than PD_REPLICAS_MAX; ERR_NOT_LEADER. */
 MUST_USE err_t pd_set_replicas(struct pd *pd, uint32_t namespace_id, uint32_t replicas,
                                struct err *e);
 /* Returns the error that pd_set_replicas() would return. */
@@ -134,8 +136,8 @@ unsigned pd_default_replicas(const struct pd *pd);
 
 /* ---- Hard rules (rules.h) ------------------------------------------------------------------ */
 
-/* Makes the next plan put the rules of this node in force, although other stores have different ones. Errors: those of
- * pd_check_version(). */
+/* Makes the next plan put the rules of this node in force, although other stores have different ones.
+ * ERR_NOT_LEADER. */
 MUST_USE err_t pd_adopt_rules(struct pd *pd, struct err *e);
 /* Called when a namespace was created. If a rule may name it, the next plan follows at once, and covers it. */
 void pd_note_new_namespace(struct pd *pd);

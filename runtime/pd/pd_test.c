@@ -2,6 +2,8 @@
  * end although PD leaders change and stores fail. */
 #include "testing/fixture_change.inc"
 
+#include "pd_int.h"
+
 /* ---- The cluster as the PD leader knows it ------------------------------------------------ */
 
 /* Gateways send heartbeats with ids that were never allocated: the next free id, and a huge one. The allocator must
@@ -272,8 +274,8 @@ TEST(pd_records_that_it_has_handed_over_the_leadership)
 TEST(pd_records_the_directives_of_the_former_pd_leader)
 {
     struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 4);
-    f->version = f->min_version = 2; /* decisions are not saved */
     fixture_run(f, 2 * SECOND);
+    f->pd->decisions.paid_at = UINT64_MAX; /* so the decision is not saved */
     propose_move(f, FIRST_REGION, /* from */ 1, /* to */ 4);
     sim_world_run_for(f->world, 150000000); /* long enough to save the directive's row */
     uint64_t at_ms = newest_move(f)->at_ms;
@@ -428,20 +430,6 @@ TEST(pd_d79_a_directive_can_be_given_up_at_any_step)
     }
     print_message("%u were under way, %u stayed\n", cancelled, stayed);
     CHECK(cancelled >= 3 && stayed >= 2);
-}
-
-/* A cluster of version 1 must refuse merges: stores of that version can mistake a finished merge for a failed one. */
-TEST(pd_merges_nothing_before_the_upgrade_is_finalized)
-{
-    struct fixture *f = fixture_new(/* seed */ 11, /* stores */ 3);
-    struct err e = { 0 };
-    f->min_version = 1;
-    fixture_run(f, 2 * SECOND);
-    split(f, FIRST_REGION, "0000m");
-    struct pd_proposal p = proposal(f, FIRST_REGION, PD_MERGE, NO_STORE, NO_STORE);
-    CHECK_EQ(pd_propose(f->pd, &p, "test", &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
-    fixture_free(f);
 }
 
 TEST(pd_merges_a_region_with_its_right_neighbour)

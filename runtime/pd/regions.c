@@ -158,8 +158,7 @@ static void record_change(struct pd_regions *t, struct pd_region *r)
     r->change = ++t->change;
     r->row_leader = 0;
     append_change(t, r);
-    if (t->saves_changes)
-        mark_unsaved(t, r);
+    mark_unsaved(t, r);
 }
 
 /* ---- Ranges ------------------------------------------------------------------------------- */
@@ -388,7 +387,6 @@ static void apply_epoch(struct pd_regions *t, struct pd_region *r, const struct 
     apply_statistics(t, r, &guessed);
     if (!r->has_range)
         add_range(t, r);
-    mark_unsaved(t, r);
     record_change(t, r);
 }
 

@@ -84,10 +84,9 @@ struct pd_regions {
         struct pd_region *region; /* NULL: it has changed again, or was merged */
     } * changes;
     size_t change_count, change_cap, void_changes;
-    uint64_t change;       /* the number of the last one */
-    uint64_t first_change; /* earlier PD sessions have used only lower numbers */
-    bool saves_changes;    /* the rows have these numbers, so a new leader makes a region unsaved */
-    uint64_t unsaved;      /* number of regions whose `saved` is false */
+    uint64_t change;             /* the number of the last one */
+    uint64_t first_change;       /* earlier PD sessions have used only lower numbers */
+    uint64_t unsaved;            /* number of regions whose `saved` is false */
     struct list unsaved_regions; /* their unsaved_node */
     /* ids of regions whose range or fence may differ from the catalog; an id may occur several times */
     uint64_t *changed_routes;

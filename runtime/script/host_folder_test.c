@@ -54,52 +54,6 @@ TEST(an_own_file_replaces_the_shipped_one_until_it_is_deleted)
     close_host(&f);
 }
 
-static void on_tried(void *user, err_t rc, const char *why, uint32_t version)
-{
-    CHECK_STR(rc == ERR_OK ? "" : why, "");
-    *(int *)user = (int)version;
-}
-
-/* Returns true if the push of a rule "r" with these fields needs cluster version 6. `params`: those that are set. */
-static bool needs_version_6(struct fixture *f, const char *fields, const char *params)
-{
-    struct err e = { 0 };
-    struct value *revision = NULL;
-    char json[400];
-    int version = -1;
-    snprintf(json, sizeof json,
-             "{\"files\":[{\"name\":\"rules/r.lua\",\"text\":\"return { %s }\"}],\"params\":{%s}}",
-             fields, params);
-    CHECK_OK(value_from_json(BYTES(json), &revision, &e), e);
-    script_host_try_revision(f->host, revision, /* content */ NULL, on_tried, &version);
-    while (version < 0)
-        CHECK(sim_world_turn(f->world));
-    value_free(revision);
-    return version == 6;
-}
-
-TEST(a_hook_that_reads_totals_or_cpu_time_needs_version_6)
-{
-    struct fixture f = open_folder();
-    CHECK(!needs_version_6(&f, "prefer_leader = function(_, _, c) return c.region.keys end", ""));
-    CHECK(needs_version_6(&f, "moves = function(_, c) return c.cluster.stores end", ""));
-    CHECK(needs_version_6(&f, "prefer_leader = function(_, _, c) return c.region.cpu_ms_per_s end",
-                          ""));
-    close_host(&f);
-}
-
-TEST(a_text_with_a_unit_needs_version_6_only_if_it_stands_for_a_number)
-{
-    const char *rule =
-        "merge = false, params = { a_ms = { type = 'string', default = '1m', doc = 'a' }, "
-        "b_ms = { type = 'number', default = 1, doc = 'b' } }";
-    struct fixture f = open_folder();
-    CHECK(!needs_version_6(&f, rule, "\"rules.r.a_ms\":\"10m\",\"rules.r.b_ms\":5"));
-    CHECK(needs_version_6(&f, rule, "\"rules.r.b_ms\":\"10m\""));
-    CHECK(needs_version_6(&f, rule, "\"split.max_bytes\":\"1MiB\""));
-    close_host(&f);
-}
-
 TEST(a_full_copy_gets_no_shipped_files)
 {
     struct err e = { 0 };

@@ -93,12 +93,11 @@ void script_reload(struct script_host *host,
  * not load, plans fail. `revision` is copied; NULL: revision 0. `host` may be NULL. */
 void script_host_use_revision(struct script_host *host, const struct value *revision);
 /* Finds out whether a revision would load, and changes nothing. `revision` must live until `done` is called.
- * `version`: the cluster version that its rules need; 0 if it has none. `content`, unless NULL, becomes a map with the
- * `files` and `params` that would run; the caller must leave it alone until then. */
+ * `content`, unless NULL, becomes a map with the `files` and `params` that would run; the caller must leave it alone
+ * until then. */
 void script_host_try_revision(struct script_host *host, const struct value *revision,
                               struct value *content,
-                              void (*done)(void *user, err_t rc, const char *why, uint32_t version),
-                              void *user);
+                              void (*done)(void *user, err_t rc, const char *why), void *user);
 /* Returns the number of the revision that runs; 0 if `host` is NULL. */
 uint64_t script_host_revision(const struct script_host *host);
 /* Returns the parameters in force, of the config and the revision: script -> name -> value. */

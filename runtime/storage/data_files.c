@@ -7,9 +7,6 @@
 #include "chunk.h"
 #include "store/store_int.h"
 
-enum {
-    DATA_FILES_VERSION = 5
-}; /* earlier programs could not finish an installation with references */
 enum { READ_BYTES = 256 << 10 };
 
 struct storage_data_files {
@@ -131,8 +128,7 @@ static enum engine_family long_family(const struct storage *store,
     for (struct row row; chunk_take_row(&chunk, &row);)
         last = row.family;
     /* a file has a whole region, and its compaction needs as much room */
-    return store->min_version >= DATA_FILES_VERSION && !disk_account_is_small(&store->account) &&
-                   may_have_file(last, range->start.len == 0)
+    return !disk_account_is_small(&store->account) && may_have_file(last, range->start.len == 0)
                ? last
                : ENGINE_FAMILIES;
 }

@@ -74,16 +74,6 @@ TEST(rocksdb_takes_the_received_file_itself)
     free(dir);
 }
 
-TEST(a_store_that_may_go_back_to_an_earlier_release_makes_no_data_files)
-{
-    struct fixture fixture = fixture_ready(1);
-    must(storage_require_version(fixture.store, 4, NULL));
-    bulk_fill(fixture.store, 0, 10);
-    CHECK_EQ(env_remove(fixture.env, "/store/copy.0", NULL), ERR_NOT_FOUND);
-    CHECK_MARK(fixture.store, 0, 10, 'o');
-    fixture_free(&fixture);
-}
-
 /* Returns how many stretches a scan of the keys 0 to 9 may jump over. Then the scan finds that all are deleted. */
 static unsigned scan_deleted_keys(struct storage *store, enum engine_family family)
 {

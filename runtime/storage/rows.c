@@ -25,7 +25,6 @@ struct storage_export {
     unsigned at;         /* index of the part that is being read */
     struct row last_row; /* the row that was read last; valid until the next one is read */
     bool has_leftover; /* `last_row` did not fit into the last chunk, and belongs to the next one */
-    struct digest_state digest;
 };
 
 err_t storage_export_open(struct storage *store, const struct storage_range *range,
@@ -34,7 +33,6 @@ err_t storage_export_open(struct storage *store, const struct storage_range *ran
     struct storage_export *export = must_calloc(1, sizeof *export);
     export->ops = store->ops;
     export->store = store;
-    digest_begin(&export->digest);
     err_t rc = storage_health(store, e);
     if (rc == ERR_OK)
         rc = range_init(&export->range, range, e);
@@ -76,15 +74,13 @@ void store_digest_row(struct digest_state *digest, enum engine_family family, st
     digest_add(digest, value);
 }
 
-/* Reads the next row of the range, and adds it to the digest. `*end`: there are no more. */
+/* Reads the next row of the range. `*end`: there are no more. */
 static err_t next_row(struct storage_export *export, struct row *ret, bool *end, struct err *e)
 {
     for (; export->at < export->range.count; export->at++) {
         struct engine_iter *iter = export->iters[export->at];
         if (export->ops->iter_next(iter, &ret->key, &ret->value)) {
             ret->family = export->range.parts[export->at].family;
-            if (ret->family != ENGINE_HISTORY)
-                store_digest_row(&export->digest, ret->family, ret->key, ret->value);
             *end = false;
             return ERR_OK;
         }
@@ -131,26 +127,21 @@ err_t storage_export_next(struct storage_export *export, size_t max_bytes, struc
     return ERR_OK;
 }
 
-void storage_export_digest(const struct storage_export *export, struct digest *ret)
-{
-    assert(export->at == export->range.count);
-    struct digest_state all = export->digest;
-    *ret = digest_end(&all);
-}
-
 err_t storage_digest_range(struct storage *store, const struct storage_range *range,
                            struct digest *ret, struct err *e)
 {
     struct storage_export *export = NULL;
     struct row row;
+    struct digest_state digest;
     bool end = false;
+    digest_begin(&digest);
     err_t rc = storage_export_open(store, range, &export, e);
     if (rc == ERR_OK)
         storage_export_skip_history(export);
-    while (rc == ERR_OK && !end)
-        rc = next_row(export, &row, &end, e);
+    while (rc == ERR_OK && (rc = next_row(export, &row, &end, e)) == ERR_OK && !end)
+        store_digest_row(&digest, row.family, row.key, row.value);
     if (rc == ERR_OK)
-        storage_export_digest(export, ret);
+        *ret = digest_end(&digest);
     storage_export_close(export);
     return rc;
 }

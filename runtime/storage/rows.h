@@ -31,11 +31,8 @@ MUST_USE err_t storage_export_open(struct storage *store, const struct storage_r
  * never a short copy. After an error the export is useless, and `out` is unchanged. */
 MUST_USE err_t storage_export_next(struct storage_export *export, size_t max_bytes, struct buf *out,
                                    bool *end, struct err *e);
-/* Leaves the history out, for a caller that wants only the digest. Call it before the first row. */
+/* Leaves the history out, for a caller that only compares rows. Call it before the first row. */
 void storage_export_skip_history(struct storage_export *export);
-/* Returns the digest of all exported rows. Call it after the last one. storage_digest_range() returns the same digest
- * on a store that has imported exactly these rows. */
-void storage_export_digest(const struct storage_export *export, struct digest *ret);
 void storage_export_close(struct storage_export *export); /* NULL is allowed */
 
 /* BULK lane. Deletes all rows of the range. Until that is durable, the range may have older rows again. So after a

@@ -139,7 +139,6 @@ static unsigned copy_range(struct storage *from, struct storage *to,
     struct err e = { 0 };
     struct storage_export *export;
     struct buf chunk = { 0 };
-    struct digest sent;
     unsigned chunks = 0;
     CHECK_OK(storage_export_open(from, range, &export, &e), e);
     CHECK_OK(storage_delete_range(to, range, &e), e);
@@ -149,9 +148,7 @@ static unsigned copy_range(struct storage *from, struct storage *to,
         CHECK(end || chunk.len > 0);
         CHECK_OK(storage_import(to, range, buf_bytes(&chunk), &e), e);
     }
-    storage_export_digest(export, &sent);
-    CHECK_SAME(sent, digest_range(to, range));
-    CHECK_SAME(sent, digest_range(from, range));
+    CHECK_SAME(digest_range(from, range), digest_range(to, range));
     storage_export_close(export);
     buf_free(&chunk);
     return chunks;
@@ -275,7 +272,7 @@ static void run_change_during_export(struct storage *from, struct storage *to)
     bool end = false;
     fill_namespaces(from, "then");
     range_of("", NULL, &all);
-    struct digest at_open = digest_range(from, &all.range), sent;
+    struct digest at_open = digest_range(from, &all.range);
     CHECK_OK(storage_export_open(from, &all.range, &export, &e), e);
     put(from, 1, "a", "now");
     del(from, 1, "a");
@@ -284,9 +281,7 @@ static void run_change_during_export(struct storage *from, struct storage *to)
     while (!end)
         /* chunks may be concatenated */
         CHECK_OK(storage_export_next(export, 50, &chunk, &end, &e), e);
-    storage_export_digest(export, &sent);
     storage_export_close(export);
-    CHECK_SAME(at_open, sent);
     CHECK_OK(storage_import(to, &all.range, buf_bytes(&chunk), &e), e);
     CHECK_SAME(at_open, digest_range(to, &all.range));
     buf_free(&chunk);
@@ -604,7 +599,7 @@ static struct snapshot snapshot_of(struct storage *store, const struct storage_r
     for (unsigned i = 0; i < 3; i++)
         CHECK_OK(storage_export_next(export, i < 2 ? 100 : 1 << 20, &ret.rows[i], &end, &e), e);
     CHECK(end);
-    storage_export_digest(export, &ret.digest);
+    ret.digest = digest_range(store, range);
     storage_export_close(export);
     return ret;
 }

@@ -69,9 +69,8 @@ void txn_draft_widen(struct txn_draft *d, const struct txn_size *wide)
     struct txn_size *max = &d->call.max;
     max->reads = (uint32_t)u64_max(max->reads, wide->reads);
     max->read_bytes = u64_max(max->read_bytes, wide->read_bytes);
-    max->writes =
-        (uint32_t)u64_max(max->writes, d->call.has_parts ? wide->writes : TXN_DRAFT_KEYS_MAX);
-    max->write_bytes = u64_max(max->write_bytes, d->call.has_parts ? wide->write_bytes : 0);
+    max->writes = (uint32_t)u64_max(max->writes, wide->writes);
+    max->write_bytes = u64_max(max->write_bytes, wide->write_bytes);
     d->call.is_wide = true;
 }
 
@@ -129,9 +128,8 @@ struct bytes txn_draft_unique(struct txn_draft *d, char room[TXN_UNIQUE_ROOM])
 
 static const char *remedy_for_writes(const struct txn_draft *d, const char *for_procedures)
 {
-    return !d->call.has_parts ? ": write less at once, or finalize the upgrade of the cluster"
-           : d->call.is_wide  ? ": write less at once, or give the nodes more memory_bytes"
-                              : for_procedures;
+    return d->call.is_wide ? ": write less at once, or give the nodes more memory_bytes"
+                           : for_procedures;
 }
 
 static err_t check_size(const struct txn_draft *d, const struct txn_op *op, bool is_new,
@@ -143,12 +141,6 @@ static err_t check_size(const struct txn_draft *d, const struct txn_op *op, bool
                        op->sets_timer ? "timers" : "writes", call->max.writes,
                        call->is_wide ? "rows" : "keys and timers",
                        remedy_for_writes(d, " (procedures.writes); continue in another call"));
-    size_t key_bytes = d->used.key_bytes + (is_new ? op->key.len + TXN_KEY_OVERHEAD : 0);
-    if (!call->has_parts &&
-        key_bytes + u64_max(op->value.len, d->used.largest_value) > TXN_DRAFT_KEY_BYTES_MAX)
-        return err_set(e, ERR_TOO_LARGE,
-                       "the written keys and the largest value have more than %d bytes together%s",
-                       TXN_DRAFT_KEY_BYTES_MAX, remedy_for_writes(d, ""));
     if (write_bytes > call->max.write_bytes)
         return err_set(e, ERR_TOO_LARGE, "the call writes more than %zu bytes%s",
                        call->max.write_bytes,
@@ -196,10 +188,7 @@ static err_t begin_edit(struct txn_draft *d, const struct txn_op *op, struct txn
             (struct txn_edit){ entry, entry->row, entry->is_known, .is_blind = !entry->is_known,
                                .write = TXN_WRITE_KEEP };
         entry->edit = ++d->edit_count;
-        d->used.key_bytes += op->key.len + TXN_KEY_OVERHEAD;
     }
-    if (op->value.len > d->used.largest_value)
-        d->used.largest_value = op->value.len;
     d->used.write_bytes = total;
     struct txn_edit *edit = &d->edits[entry->edit - 1];
     edit->was_put = edit->was_put || (d->leaves_tombstones && op->write == TXN_WRITE_PUT);
@@ -498,8 +487,8 @@ const struct txn_op *txn_draft_ops(struct txn_draft *d, uint32_t *count)
     for (uint32_t i = 0; i < d->edit_count; i++) {
         const struct txn_edit *edit = &d->edits[i];
         d->ops[i] = txn_draft_op_of(edit);
-        d->ops[i].has_no_row = d->call.has_parts && edit->entry->is_whole &&
-                               edit->before.version == 0 && edit->before.timer->id == 0;
+        d->ops[i].has_no_row =
+            edit->entry->is_whole && edit->before.version == 0 && edit->before.timer->id == 0;
     }
     if (d->edit_count > 1)
         qsort(d->ops, d->edit_count, sizeof *d->ops, compare_ops);
@@ -511,7 +500,7 @@ static void forget_edits(struct txn_draft *d)
 {
     while (d->edit_count > 0)
         d->edits[--d->edit_count].entry->edit = 0;
-    d->used.key_bytes = d->used.largest_value = d->used.write_bytes = 0;
+    d->used.write_bytes = 0;
     d->is_exempt = false;
 }
 

@@ -14,12 +14,10 @@
 #include "txn/span.h"
 #include "txn/step.h"
 
-/* What a call may write before cluster version 5, and in a batch. */
+/* What a call may write in a batch. */
 enum {
     TXN_DRAFT_KEYS_MAX = 12000,    /* with those of its timers */
     TXN_DRAFT_BYTES_MAX = 2 << 20, /* half of the largest log entry */
-    /* Only before version 5: of these keys and the largest value. An attempt also locks the home. */
-    TXN_DRAFT_KEY_BYTES_MAX = TXN_KEY_BYTES_MAX - (5 << 10),
 };
 
 struct txn_draft;
@@ -72,7 +70,6 @@ struct txn_draft_call {
     size_t value_bytes_max; /* counts if it is not 0, and below TXN_VALUE_MAX */
     size_t kept_bytes;      /* if not 0, a draft of this size keeps no further rows of long scans */
     uint32_t block_rows;    /* of a sorted set that share one count; from 2. 0: TXN_BLOCK_ROWS */
-    bool has_parts;         /* it can commit in parts: the cluster has version 5 */
     bool is_disk_full;      /* so it fails if it makes the data grow */
     bool keeps_history;     /* its namespace does */
     bool is_wide;           /* set by txn_draft_widen() */

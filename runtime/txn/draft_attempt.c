@@ -10,7 +10,7 @@ static void add(struct txn_op_list *list, struct txn_op op)
     list->ops[list->count++] = op;
 }
 
-/* Before cluster version 5 no check can end a value that has no expiry of its own. */
+/* No ordinary check can end a value that has no expiry of its own. */
 static bool deletes_ended(const struct txn_draft *d, const struct txn_entry *entry)
 {
     const struct txn_op *ended = entry->ended != 0 ? &d->ended.ops[entry->ended - 1] : NULL;

@@ -31,7 +31,7 @@ struct txn_draft {
     struct txn_entry **marked; /* those whose `read` or `ended` is set */
     uint32_t edit_count, edit_cap, read_count, read_cap, marked_count, marked_cap, item_cap, op_cap;
     struct {
-        size_t rows, read_bytes, key_bytes, largest_value, write_bytes;
+        size_t rows, read_bytes, write_bytes;
     } used; /* by the running call */
     const struct txn_entry *first, *primary;
 };

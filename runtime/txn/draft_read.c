@@ -186,8 +186,8 @@ static struct txn_span *note_key(struct txn_draft *d, struct txn_entry *entry)
 
 /* ---- Values whose time is over ---- */
 
-/* Before cluster version 5, and if the row has changed after the call's time, it gets ordinary checks. These let an
- * overdue value expire, and then fail. */
+/* A row that has changed after the call's time gets ordinary checks. These let an overdue value expire, and then
+ * fail. */
 static err_t end_value(struct txn_draft *d, struct txn_entry *entry, struct err *e)
 {
     const struct txn_cell *row = stored_row(d, entry);
@@ -203,7 +203,7 @@ static err_t end_value(struct txn_draft *d, struct txn_entry *entry, struct err 
                          .check = TXN_CHECK_ENDED,
                          .number = row->version,
                          .expected = txn_draft_copy(d, bytes_from(expires, sizeof expires)) };
-    if (row->changed > d->call.now || !d->call.has_parts)
+    if (row->changed > d->call.now)
         op = (struct txn_op){ entry->key, .check = TXN_CHECK_EXPIRY, .number = row->expires };
     mark(d, entry);
     must_grow(d->ended.ops, d->ended.cap, d->ended.count + 1);

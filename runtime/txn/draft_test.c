@@ -291,7 +291,6 @@ static void begin(struct model *m, struct txn_draft *d)
     txn_draft_begin(
         d, &(struct txn_draft_call){ .now = m->stamp,
                                      .max = AMPLE,
-                                     .has_parts = m->loads_for_writes,
                                      .kept_bytes = m->loads_for_writes ? 0 : below(m, 2) });
 }
 
@@ -442,7 +441,7 @@ TEST(values_that_a_wide_call_overwrites_count_as_read)
     static const uint8_t value[1000];
     struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
     txn_draft_begin(d, &(struct txn_draft_call){ .now = 1, .max.write_bytes = 2000 });
-    txn_draft_widen(d, &(struct txn_size){ .read_bytes = 5000 });
+    txn_draft_widen(d, &(struct txn_size){ .writes = 9, .read_bytes = 5000 });
     for (int i = 0; i < 7; i++)
         CHECK_EQ(txn_draft_put(d, key_of(0), bytes_from(value, sizeof value),
                                &(struct txn_expiry){ 0 }, NULL),
@@ -486,25 +485,23 @@ static err_t count_read(void *self, struct txn_stored *ret, struct err *e)
     return ERR_OK;
 }
 
-TEST(from_version_5_on_apply_does_not_search_the_row_of_a_new_key)
+TEST(apply_does_not_search_the_row_of_a_new_key)
 {
-    for (int has_parts = 0; has_parts < 2; has_parts++) {
-        int reads = 0;
-        uint32_t count;
-        struct buf ops = { 0 };
-        struct txn_batch *b = txn_batch_new((struct txn_rows){ count_read, .self = &reads }, 0, 0);
-        struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
-        txn_draft_begin(d, &(struct txn_draft_call){ 9, .max = AMPLE, .has_parts = has_parts });
-        CHECK_EQ(txn_draft_put(d, key_of(0), BYTES("v"), &(struct txn_expiry){ 0 }, NULL), ERR_OK);
-        txn_put_op(&ops, txn_draft_ops(d, &count));
-        struct txn_step call = { .kind = TXN_CALL, .version = 9, .ops = buf_bytes(&ops) };
-        CHECK_EQ(txn_batch_apply(b, 1, &call, 9).rc, ERR_OK);
-        CHECK_BYTES(txn_batch_row(b, 1, key_of(0), SIZE_MAX)->value, BYTES("v"));
-        CHECK_EQ(reads, !has_parts);
-        txn_draft_free(d);
-        txn_batch_free(b);
-        buf_free(&ops);
-    }
+    int reads = 0;
+    uint32_t count;
+    struct buf ops = { 0 };
+    struct txn_batch *b = txn_batch_new((struct txn_rows){ count_read, .self = &reads }, 0, 0);
+    struct txn_draft *d = txn_draft_new((struct txn_source){ 0 });
+    txn_draft_begin(d, &(struct txn_draft_call){ 9, .max = AMPLE });
+    CHECK_EQ(txn_draft_put(d, key_of(0), BYTES("v"), &(struct txn_expiry){ 0 }, NULL), ERR_OK);
+    txn_put_op(&ops, txn_draft_ops(d, &count));
+    struct txn_step call = { .kind = TXN_CALL, .version = 9, .ops = buf_bytes(&ops) };
+    CHECK_EQ(txn_batch_apply(b, 1, &call, 9).rc, ERR_OK);
+    CHECK_BYTES(txn_batch_row(b, 1, key_of(0), SIZE_MAX)->value, BYTES("v"));
+    CHECK_EQ(reads, 0);
+    txn_draft_free(d);
+    txn_batch_free(b);
+    buf_free(&ops);
 }
 
 TEST(runs_that_are_undone_leave_no_memory_behind)
@@ -541,7 +538,7 @@ TEST(the_time_of_the_call_decides_what_has_expired)
         txn_draft_add(d, key_of(k), &row, /* is_whole */ true, /* stamp */ 6);
     }
     txn_draft_cover(d, BYTES(""), (struct bytes){ 0 }, /* stamp */ 6);
-    txn_draft_begin(d, &(struct txn_draft_call){ .now = 9, .max = AMPLE, .has_parts = true });
+    txn_draft_begin(d, &(struct txn_draft_call){ .now = 9, .max = AMPLE });
     CHECK_EQ(txn_draft_add_to(d, key_of(3), 1, &(struct txn_expiry){ 0 }, &sum, NULL), ERR_OK);
     CHECK_EQ(sum, 1);
     CHECK_EQ(txn_draft_scan(d, &(struct txn_span){ .start = BYTES("") }, &items, &count, NULL),
@@ -595,12 +592,12 @@ TEST(a_write_that_keeps_an_expiry_checks_the_one_that_it_has_seen)
     txn_draft_free(d);
 }
 
-TEST(before_version_5_an_attempt_deletes_the_values_that_lua_has_ended)
+TEST(an_attempt_deletes_a_later_value_that_lua_has_ended)
 {
     struct txn_draft *d = txn_draft_new((struct txn_source){ .will_end = allow_end });
-    struct txn_row row = { .version = 5, .live = true, .value = BYTES("7") };
+    struct txn_row row = { .version = 5, .changed = 10, .live = true, .value = BYTES("7") };
     struct txn_draft_attempt a;
-    txn_draft_add(d, key_of(0), &row, /* is_whole */ true, /* stamp */ 6);
+    txn_draft_add(d, key_of(0), &row, /* is_whole */ true, /* stamp */ 10);
     txn_draft_begin(d, &(struct txn_draft_call){ .now = 9, .max = AMPLE });
     CHECK_EQ(txn_draft_end_value(d, key_of(0), row.value, NULL), ERR_OK);
     txn_draft_prepare(d, key_of(0), &a);

@@ -16,7 +16,7 @@ const struct txn_limits txn_limits_default = {
     .store_leases = 50000,
     .part = { .ops = 2048, .bytes = PART_BYTES, .listed_bytes = 24 << 10, .ranges = 64 },
     .read = { .tombstones = 16384,
-              .overdue = TXN_OLD_OPS_MAX,
+              .overdue = TXN_OVERDUE_KEYS_MAX,
               .range_rows = 16384,
               .range_bytes = 16 << 20 },
     .sweep = { .agenda_bytes = 32 << 20,

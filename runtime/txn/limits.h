@@ -23,7 +23,7 @@ struct txn_limits {
     } part;
     struct {
         uint32_t tombstones; /* that a page passes in addition to its limit */
-        uint32_t overdue;    /* keys that a read sweeps at once; at most TXN_OLD_OPS_MAX */
+        uint32_t overdue;    /* keys that a read sweeps at once; at most TXN_OVERDUE_KEYS_MAX */
         uint32_t range_rows, range_bytes; /* of a page in the check of a range */
     } read;
     struct {

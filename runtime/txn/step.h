@@ -10,14 +10,15 @@
 #include "txn/row.h"
 
 enum {
-    TXN_OPS_MAX = 32768,    /* of a step */
-    TXN_OLD_OPS_MAX = 4096, /* before cluster version 4 */
+    TXN_OPS_MAX = 32768,              /* of a step */
+    TXN_OVERDUE_KEYS_MAX = 4096,      /* that one reader lets expire at once */
+    TXN_OVERDUE_BYTES_MAX = 32 << 10, /* of these keys */
     /* bytes of the present values of the keys that one step locks, touches or expires: these rows are written again */
     TXN_REWRITE_BYTES_MAX = 4 << 20,
-    TXN_RESULT_MAX = 64 << 10,     /* bytes of a step's `result` */
-    TXN_KEPT_RESULT_MAX = 1 << 20, /* the same with `keep` */
-    TXN_REPLY_MAX = 128 << 20,     /* bytes of a result in parts */
-    TXN_OLD_REPLY_MAX = 16 << 20,  /* before cluster version 6 */
+    TXN_RESULT_MAX = 64 << 10,      /* bytes of a step's `result` */
+    TXN_KEPT_RESULT_MAX = 1 << 20,  /* the same with `keep` */
+    TXN_REPLY_MAX = 128 << 20,      /* bytes of a result in parts */
+    TXN_WHOLE_REPLY_MAX = 16 << 20, /* of one that a repeat gets whole */
 };
 
 /* The numbers are on disk.

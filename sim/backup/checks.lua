@@ -90,7 +90,7 @@ local function check_time(pair, ms)
 end
 
 ---@param pair backup.Pair
----@return table  what the first cluster knows of the repository; empty before cluster version 7
+---@return table  what the first cluster knows of the repository; empty until it has registered
 local function record_of(pair)
   for _, record in pairs(pair.first.disk.repositories) do
     if record.repository == pair.storage.name then return record end
@@ -173,7 +173,7 @@ function checks.gaps(pair)
   local shown_ms = record_of(pair).gap_from_ms
   if not shown_ms or pair.damages[1] then return end
   world:check(shown_ms == 0 or first.losses[1], 'the status shows a gap, although there is none')
-  world:check(shown_ms > 0 or last_gap_ms <= first.upgraded_ms or first.rollbacks[1],
+  world:check(shown_ms > 0 or last_gap_ms == 0 or first.rollbacks[1],
     'the status hides the gap after %s', time(last_gap_ms))
 end
 
@@ -220,7 +220,7 @@ function checks.standby(pair)
   local state, refusal = checks.try_promotion(pair)
   pair.world:check(state or not pair.reached_ms, 'the standby could be promoted, and now it cannot: %s', refusal)
   local record = pair.standby.disk.progress
-  pair.world:check(pair.standby.version < 7 or record.owner == '' or not state == (record.not_promotable ~= nil),
+  pair.world:check(record.owner == '' or not state == (record.not_promotable ~= nil),
     'the status of the standby is wrong about a promotion: %s', record.not_promotable or refusal)
   if not state then return end
   checks.promoted(pair, state, pair.reached_ms or 0)

@@ -17,7 +17,6 @@ local values = require 'backup.values'
 ---@field is_down boolean?
 ---@field started_ms number
 ---@field log any    the id of its change log; nil: it keeps no changes
----@field since any  before cluster version 7, it has only the changes above this stamp
 ---@field stop any   of the writes, as it has saved it
 ---@field pending string[]  the values of eventual writes that it has acknowledged, and no region has yet
 
@@ -40,7 +39,6 @@ local values = require 'backup.values'
 ---@field room number                               for so many rows
 ---@field next_room number?                         that, from the next report of the stores on
 ---@field on_load fun(backup_ms: number, promotes: boolean)?  called when a standby begins to write the rows of a backup
----@field upgraded_ms number                        to cluster version 7
 ---@field snapshots table[]                         of BackupBegin
 ---@field timeline { ms: number, state: string }[]  what its clients could read from each time on
 ---@field losses backup.Range[]                        in which changes were lost, through no fault of the program
@@ -56,14 +54,14 @@ local ZERO = values.u64(0)
 function cluster.new(world, name)
   local self = setmetatable({
     world = world, name = name, mark = ('%012x'):format(world:draw(1, 2 ^ 30)), stores = {}, starts = 0, clock = ZERO, timeline = {},
-    version = world:pick { 6, 7, 7, 7, 7 }, limit = world:pick { 40, 150, 1e6, 1e6 }, buffer = world:pick { 3, 40 }, room = 1e6,
-    losses = {}, rollbacks = {}, lacks = {}, followed = 1, upgraded_ms = 0, snapshots = {},
+    version = world:pick { 7, 8, 8, 8, 8 }, limit = world:pick { 40, 150, 1e6, 1e6 }, buffer = world:pick { 3, 40 }, room = 1e6,
+    losses = {}, rollbacks = {}, lacks = {}, followed = 1, snapshots = {},
     disk = {
-      namespaces = { { id = 1, name = 'default', mode = 'strong', rows = {} } }, last_id = 1, changes = {}, applied = ZERO, dropped = ZERO,
+      namespaces = { { id = 1, name = 'default', mode = 'strong', rows = {} } }, last_id = 1, changes = {}, dropped = ZERO,
       progress = { time_ms = 0, reported_ms = 0, owner = '', state = '' }, repositories = {}, last_good = {}, recoveries = 0,
     },
   }, { __index = cluster })
-  for i = 1, world:pick { 1, 3 } do self.stores[i] = { since = ZERO, pending = {}, started_ms = 0 } end
+  for i = 1, world:pick { 1, 3 } do self.stores[i] = { pending = {}, started_ms = 0 } end
   return self
 end
 
@@ -135,7 +133,6 @@ end
 function cluster:add_change(stamp, id, key, value)
   local disk = self.disk
   table.insert(disk.changes, { stamp = stamp, id = id, line = ('%s %d %s %s\n'):format(stamp, id, key, value or '-') })
-  disk.applied = stamp
   self:drop_changes()
 end
 
@@ -224,14 +221,11 @@ function cluster:plan(request)
   local world, disk, from, whole = self.world, self.disk, request.from, {}
   local plan = { stamp = self:tick(), time_ms = values.u64(world.now), recoveries = values.u64(disk.recoveries), region = 7, parts = {} }
   for id, store in ipairs(self.stores) do
-    if not store.is_down and not store.log then
-      store.log, store.since = values.u64(world:draw(1, 2 ^ 30)), self.version < 7 and disk.applied or store.since
-    end
-    whole[#whole + 1] = from and not store.is_down and store.since <= from and disk.dropped <= from and id or nil
+    if not store.is_down and not store.log then store.log = values.u64(world:draw(1, 2 ^ 30)) end
+    whole[#whole + 1] = from and not store.is_down and disk.dropped <= from and id or nil
   end
   if not from then return plan end
   plan.state = not whole[1] and LOST or (values.ms_of(request.to) >= world.now or world:chance(world.hostility / 10)) and LATE or WHOLE
-  if plan.state == LOST and disk.dropped <= from then self:note_loss(values.ms_of(from)) end -- a restart before cluster version 7
   for region = 1, plan.state == WHOLE and 2 or 0 do
     local id = world:pick(whole)
     plan.parts[region] = {
@@ -267,7 +261,7 @@ function cluster:set_down(stores, is_down)
   for _, store in ipairs(stores) do store.is_down, store.log, store.started_ms = is_down or self.is_gone, nil, self.world.now end
   for _, store in ipairs(self.stores) do up = up + (store.is_down and 0 or 1) end
   self.outage = up <= #self.stores / 2 and 'refused' or nil
-  if self.outage then self.starts = self.starts + 1 else self.disk.applied = self:tick() end -- a new leader writes a log entry
+  if self.outage then self.starts = self.starts + 1 else self:tick() end -- a new leader writes a log entry
 end
 
 --- Puts a copy of the data directories back. The stores are down.
@@ -275,8 +269,7 @@ end
 ---@param copied_ms number
 function cluster:roll_back(disk, copied_ms)
   self.disk, self.world.has_rolled_back = values.copy(disk), true
-  local has_changes = self.version >= 7 and self.upgraded_ms <= copied_ms -- else they were only in memory
-  for _, store in ipairs(self.stores) do store.pending, store.since = {}, has_changes and store.since or self:tick() end
+  for _, store in ipairs(self.stores) do store.pending = {} end
   self:note_state()
   self:note_loss(copied_ms)
   table.insert(self.rollbacks, { from_ms = copied_ms, to_ms = self.world.now })

@@ -63,8 +63,8 @@ local function back_up(pair, before_step, is_done)
 end
 
 --- While `backup follow` is down, a rollback undoes rows that a backup has read. The run stalls at a later step, and either it or
---- `backup follow` goes on first. The run may be unable to leave a receipt: the cluster has just got version 7, or was first given
---- an even older copy by mistake.
+--- `backup follow` goes on first. The run may be unable to leave a receipt: the cluster was first given an even older copy
+--- by mistake.
 KINDS['rollbacks within a backup'] = function(pair, world)
   local c, steps, is_over = pair.first, nil, false
   local function stall(step)
@@ -152,9 +152,9 @@ KINDS['drops in the standby'] = function(pair, world)
 end
 
 function KINDS.upgrades(pair, world)
-  if pair.first.version == 7 then return end
-  world:log(pair.first.name, 'gets cluster version 7')
-  pair.first.version, pair.first.upgraded_ms = 7, world.now
+  if pair.first.version == 8 then return end
+  world:log(pair.first.name, 'gets cluster version 8')
+  pair.first.version = 8
 end
 
 local LOSES_DATA = {

@@ -20,7 +20,7 @@ server['backup.read_last_good'] = function(c)
   status.time = status.time_ms and values.print_time(status.time_ms)
   status.is_standby, status.marks, status.now_ms, status.namespaces = disk.is_standby, { c.mark }, c.world.now, {}
   status.owner, status.state, status.reported_ms = progress.owner, progress.state, progress.reported_ms
-  status.can_register, status.repositories, status.event_classes = c.version >= 7, {}, ''
+  status.can_register, status.repositories, status.event_classes = true, {}, ''
   status.writes_stopped = disk.stop and values.print_time(values.ms_of(disk.stop))
   for _, record in values.pairs(disk.repositories) do table.insert(status.repositories, record) end
   if progress.time_ms ~= 0 and progress.id == '' then table.insert(status.repositories, progress) end

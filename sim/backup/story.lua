@@ -115,6 +115,10 @@ local function protect(world, first, repository, is_taken_over)
   end
   function standby.on_load(backup_ms, promotes) checks.load(pair, backup_ms, promotes) end
   users.begin(pair)
+  for _ = 1, world.stress == 'backups without receipts' and 2 or 0 do -- as long as nothing follows the changes
+    local p = start(pair, 'run', first, { action = 'run', key = 'backup.key', ['new-cluster'] = is_taken_over and '' or nil })
+    world:wait(math.huge, function() return p.code end)
+  end
   for _ = 1, world:pick { 1, 1, 2 } do
     serve(pair, 'follow', first, {
       action = 'follow', key = 'backup.key',
@@ -133,7 +137,7 @@ local function protect(world, first, repository, is_taken_over)
     local has_backup = world:wait(CATCH_UP_MS, function() return world:sleep(5000) or checks.listed(pair)[1] end)
     world:check(has_backup, 'the new cluster makes no backup')
   end
-  if world:chance(0.6) or world.stress == 'backups without receipts' then
+  if world:chance(0.6) then
     serve(pair, 'run', first, { action = 'run', key = 'backup.key' })
   end
   for _ = 1, world:pick { 1, 1, 2 } do serve(pair, 'standby', standby, { action = 'standby', follow = '' }) end
@@ -324,7 +328,6 @@ function story.tell(world)
   local first, repository, is_taken_over = cluster.new(world, 'A'), new_repository(world, 'vault'), false
   for name, choices in values.pairs(LIMITS) do world.limits[name] = choices[world:draw(1, 3)] end
   if world.stress == 'small queues' then world.limits.FILE_BYTES, world.limits.QUEUE_BYTES = 100, 300 end
-  if world.stress == 'backups without receipts' then first.version = 6 end
   first:create('orders', 'txn')
   for _ = 1, 2 do
     local pair = protect(world, first, repository, is_taken_over)
@@ -335,7 +338,7 @@ function story.tell(world)
         if world:chance(0.3) then stop_following(pair) end
       end
     end
-    if first.version >= 7 and world:chance(0.4) then switch_over(pair) else fail_over(pair) end
+    if world:chance(0.4) then switch_over(pair) else fail_over(pair) end
     is_taken_over = not repository.outage and world:chance(0.5)
     retire(pair)
     first, repository = pair.standby, is_taken_over and repository or new_repository(world, 'vault-' .. pair.standby.name)

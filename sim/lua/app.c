@@ -18,7 +18,6 @@ struct lua_app {
     struct script_app_limits limits;
     struct txn_draft_call call; /* the last one */
     uint64_t revision;
-    uint32_t version; /* of the cluster */
     struct buf result, log, warnings;
     bool is_redis;
     bool is_old;         /* its revisions are stored as before release 0.5: without settings */
@@ -106,9 +105,8 @@ enum tracing { UNTRACED, TRACED, DRY_RUN };
 static int run(lua_State *L, struct lua_app *self, struct script_app_call call, struct bytes timer,
                enum tracing tracing)
 {
-    call.revision = (struct script_app_revision){ .since = self->revision,
-                                                  .number = self->revision,
-                                                  .cluster_version = self->version };
+    call.revision =
+        (struct script_app_revision){ .since = self->revision, .number = self->revision };
     call.draft = self->draft;
     call.seed = self->call.store + self->call.now;
     call.result = &self->result;
@@ -188,8 +186,7 @@ static int l_load(lua_State *L)
     luaL_argcheck(L, list != NULL, 2, "expected a list of { name, text }");
     struct script_app_change change = { .before = self->files,
                                         .is_push = true,
-                                        .is_first = self->files == NULL,
-                                        .cluster_version = self->version };
+                                        .is_first = self->files == NULL };
     bool has_files = lua_objlen(L, 2) > 0;
     err_t rc = has_files && !self->is_old
                    ? script_app_settings_store(list, &change, &self->limits, /* kept */ NULL, &e)
@@ -198,10 +195,6 @@ static int l_load(lua_State *L)
         rc = script_app_files_new(list, &files, &e);
     if (rc == ERR_OK)
         rc = script_app_open(files, &self->limits, &app, &e);
-    if (rc == ERR_OK && files != NULL && script_app_files_version(files, &e) > self->version) {
-        script_app_close(app);
-        rc = e.code;
-    }
     script_app_files_release(files);
     bool replaces_files = rc == ERR_OK && has_files;
     value_free(replaces_files ? self->files : list);
@@ -239,11 +232,10 @@ int app_new(lua_State *L)
                                         { "__gc", l_close },
                                         { 0 } };
     uint64_t seed = (uint64_t)luaL_checknumber(L, 1);
-    uint32_t version = (uint32_t)luaL_optinteger(L, 3, INT32_MAX);
-    bool is_redis = lua_toboolean(L, 2), has_parts = version >= 5;
-    uint32_t block_rows = (uint32_t)luaL_optinteger(L, 4, 0);
-    bool is_disk_full = lua_toboolean(L, 5), has_small_calls = lua_toboolean(L, 6);
-    bool is_old = lua_toboolean(L, 7);
+    bool is_redis = lua_toboolean(L, 2);
+    uint32_t block_rows = (uint32_t)luaL_optinteger(L, 3, 0);
+    bool is_disk_full = lua_toboolean(L, 4), has_small_calls = lua_toboolean(L, 5);
+    bool is_old = lua_toboolean(L, 6);
     struct config *config = lua_newuserdata(L, sizeof *config);
     config_defaults(config);
     struct script_app_limits limits = { .instructions = config->procedures.instructions,
@@ -263,9 +255,7 @@ int app_new(lua_State *L)
                                                  limits.memory_bytes / 2,
                                                  config->procedures.write_bytes },
                                         .block_rows = block_rows,
-                                        .is_disk_full = is_disk_full,
-                                        .has_parts = has_parts },
-                              .version = version };
+                                        .is_disk_full = is_disk_full } };
     luaL_newmetatable(L, META);
     luaL_register(L, NULL, methods);
     lua_pushvalue(L, -1);

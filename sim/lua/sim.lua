@@ -170,7 +170,7 @@ end
 
 --- Loads an app without a cluster: its procedures run in their sandbox, on keys in memory and in virtual time.
 ---@param source string|table<string, string>  a folder, or its files
----@param options? { mode?: 'txn'|'redis', cluster_version?: 4|5|6|7, block_rows?: integer, is_disk_full?: boolean }
+---@param options? { mode?: 'txn'|'redis', block_rows?: integer, is_disk_full?: boolean }
 --- with the mode 'redis' it needs no files. The last two are for the specs of Flotilla's own sorted sets
 ---@return Sim.App
 function sim.app(source, options)

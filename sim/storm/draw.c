@@ -84,7 +84,6 @@ static void draw_region(struct storm *s, struct region_config *ret)
     /* A comparison of replicas wakes them. So some runs have no comparisons, and regions hibernate for longer. */
     ret->limits.compare_s = storm_chance(s, 75 * PERCENT) ? 1 : 0;
     ret->limits.compare_timeout_s = 2;
-    s->draw.is_version_5 = s->seed % 9 == 8;
     /* Large values need high limits. Otherwise a write might exceed the limit for uncommitted bytes, and
      * snapshots would take too long. */
     if (s->draw.value_max > 4 << 10) {

@@ -165,13 +165,9 @@ static bool open_store(struct storm_machine *m)
     if (rc == ERR_OK) {
         invariants_watch(s->invariants, m->world, m->regions);
         set_others(m);
-        region_store_keep_sizes(m->regions, true);
-        region_store_confirm(m->regions, !s->draw.is_version_5);
     }
     if (rc == ERR_OK && s->has_nodes)
         storm_node_open(m);
-    if (rc == ERR_OK)
-        region_store_bind_stamps(m->regions, true);
     /* A start may fail for a shortage, but must say so: after other errors a node is not started again. */
     bool reports_shortage =
         rc == ERR_DISK_FULL || rc == ERR_RESOURCE_EXHAUSTED || engine_lacked_room(m, e.msg);

@@ -96,7 +96,7 @@ void storm_scene_copy_wrong_row(struct storm *s)
     storm_leaders_find(s);
     const struct storm_leader *l = &s->leaders[storm_random(s, 0, s->leader_count - 1)];
     struct storm_machine *receiver = choose_receiver(s, &l->info), *wrong = l->machine;
-    if (receiver == NULL || s->draw.is_version_5)
+    if (receiver == NULL)
         return;
     if (storm_chance(s, 40 * PERCENT))
         wrong = scene_member_except(s, &l->info, l->machine, NULL);

@@ -178,19 +178,10 @@ static bool lead_from_afar(struct storm *s, struct cast *c)
     return true;
 }
 
-static void set_confirms(struct storm *s, bool confirms)
-{
-    for (unsigned i = 0; i < s->draw.stores; i++)
-        if (s->machines[i].regions != NULL)
-            region_store_confirm(s->machines[i].regions, confirms && !s->draw.is_version_5);
-}
-
 void storm_scene_stall_copy(struct storm *s, const struct storm_leader *l)
 {
     struct cast c;
     (void)l;
-    /* only before cluster version 6 does a second stand-in have other rows */
-    set_confirms(s, storm_chance(s, 25 * PERCENT));
     scene_keep_entries(s, storm_random_scaled(s, 2, 10));
     if (cast_choose(s, &c) && lead_from_afar(s, &c) && leave_behind(s, &c)) {
         scene_keep_entries(s, /* all, because a second copy would repair the first */ UINT32_MAX);
@@ -203,7 +194,6 @@ void storm_scene_stall_copy(struct storm *s, const struct storm_leader *l)
         scene_play_for(s, 6 * scene_election_ns(s) + 2 * SECOND);
         scene_keep_entries(s, storm_random_scaled(s, 2, 20)); /* later scenes need snapshots */
     }
-    set_confirms(s, true);
     s->filter = NULL;
     s->quiet = false;
 }

@@ -44,15 +44,8 @@ describe('the library of apps', function()
   it("lets an app's own file win", function()
     local files = { ['procedures/p.lua'] = procedure "return type(require 'flotilla.show')" }
     assert.equal('function', sim.app(files):call 'p')
-    fails(function() sim.app(files, { cluster_version = 4 }) end, 'p.lua:2: the module .* needs cluster version 5')
     files['flotilla/show.lua'] = 'return {}'
-    assert.equal('table', sim.app(files, { cluster_version = 4 }):call 'p')
-  end)
-
-  it('sets no timer that a node of cluster version 4 could not run', function()
-    local body = "require('flotilla' .. '.jobs').every(tx, 'k', 5, 'p')"
-    local app = sim.app({ ['procedures/p.lua'] = procedure(body) }, { cluster_version = 4 })
-    fails(function() app:call 'p' end, 'the app has no')
+    assert.equal('table', sim.app(files):call 'p')
   end)
 
   it('seals its modules', function()

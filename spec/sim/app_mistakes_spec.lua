@@ -280,7 +280,6 @@ describe('app.settings.lua', function()
     } do
       fails(function() app_of('', settings) end, 'app.settings.lua:1: .*' .. message)
     end
-    fails(function() sim.app(files_of('', SETTINGS), { cluster_version = 4 }) end, 'needs cluster version 5')
   end)
 end)
 

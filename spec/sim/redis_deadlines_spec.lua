@@ -200,12 +200,4 @@ describe('many fields with deadlines', function()
     leap(5000)
     assert.same({ 17000, 0 }, { run 'HLEN copy', run 'HEXISTS copy 9999' })
   end)
-
-  it('need cluster version 5', function()
-    r = connect { cluster_version = 4 }
-    run 'HSET k a 1'
-    assert.matches('cluster finalize', run('HEXPIRE k 1 FIELDS 1 a').err)
-    assert.matches('cluster finalize', run('HSETEX k EX 1 FIELDS 1 b 1').err)
-    assert.same({ { -1 }, 2 }, { run 'HTTL k FIELDS 1 a', r:rows() })
-  end)
 end)

@@ -64,7 +64,6 @@ describe('a library', function()
     assert.equal(0, redis:rows())
     for i = 1, 4 do assert.equal('a' .. i, redis('FUNCTION', 'LOAD', returning('a' .. i, 1) .. (' '):rep(130000))) end
     refuses('at most 524288 bytes', redis('FUNCTION', 'LOAD', returning('b', 1) .. (' '):rep(130000)))
-    refuses('cluster version 5', connect { cluster_version = 4 }('FUNCTION', 'LOAD', returning('a', 1)))
   end)
 
   it('keeps nothing in its upvalues', function()

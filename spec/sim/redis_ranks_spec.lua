@@ -318,7 +318,7 @@ it('large members make short blocks', function()
   assert(select(3, check_tree(r, 'z')) < 300000 and select(3, check_tree(r, 'y')) < 300000)
 end)
 
--- ---- Sets from before cluster version 5 ----
+-- ---- Sets from before release 0.5 ----
 
 -- What they wrote for ZADD z 1 a -2.5 b 3 c, with G for the generation. Such rows must stay readable: never change them.
 local A, B, C = '\191\240\0\0\0\0\0\0', '?\251\255\255\255\255\255\255', '\192\8\0\0\0\0\0\0'
@@ -349,13 +349,6 @@ describe('an old sorted set', function()
   before_each(function() r = moved(old, { block_rows = 16 }) end)
 
   local function is_cut(key) return (select(2, check_tree(r, key)) or math.huge) <= 16 end
-
-  it('stays as it is until the upgrade is finalized', function()
-    r = moved(old, { cluster_version = 4, block_rows = 16 })
-    assert.same({ 1499, 1 }, { r('ZRANK', 'z', 'm1500'), r('COPY', 'z', 'y') })
-    assert.same({ 3000, 2 + 4 * 3000 }, { r('ZUNIONSTORE', 'y', 1, 'z'), r:rows(90) })
-    assert.same({ 0, 0 }, { r.app:get('z\0\0'):match '^%S+ %S+ %S+ (.)':byte(), r.app:get('y\0\0'):match '^%S+ %S+ %S+ (.)':byte() })
-  end)
 
   it('is converted in the background if it is only read, which WATCH does not notice', function()
     r('WATCH', 'z')
@@ -393,14 +386,6 @@ describe('an old sorted set', function()
       r = moved(old, { block_rows = 16 })
       assert.same({ case[1], true }, { r(unpack(case, 2)), is_cut 'z' })
     end
-  end)
-
-  it('keeps its counts right on a node that has not yet heard of the new version', function()
-    r('ZRANK', 'z', 'm1')
-    r.app:run(5)
-    r = moved(r, { cluster_version = 4, block_rows = 16 })
-    r('ZREM', 'z', 'm7')
-    assert.same({ 1498, true }, { r('ZRANK', 'z', 'm1500'), is_cut 'z' })
   end)
 
   it('is copied in steps while it is converted', function()

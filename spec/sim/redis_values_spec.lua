@@ -71,12 +71,6 @@ for name, kind in pairs(TYPES) do
       assert.equal(1 + kind.rows, r:rows())
       assert.is_nil(r.app:get('k\0\0'):find '^%S+ %d+ %d+%+')
     end)
-
-    it('is refused before cluster version 5', function()
-      r = connect { cluster_version = 4 }
-      assert.error_matches(function() run(kind.add, 1) end, 'until the upgrade to cluster version 5 is finalized')
-      assert.equal(0, r:rows())
-    end)
   end)
 end
 

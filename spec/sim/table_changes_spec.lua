@@ -196,13 +196,11 @@ describe('an index that is replaced', function()
     assert.same({ 0, 2 }, { count(app, 't.y99'), count(app, 't.z99') })
   end)
 
-  it('lets a renamed one count as ready, but only from cluster version 6 on', function()
-    for version, is_ready in pairs { [5] = false, [6] = true } do
-      local app = sim.app(files(UNIQUE), { cluster_version = version })
-      app:call('fill', 1, 3)
-      app:push(files "y = { 'a', unique = true }")
-      assert.equal(is_ready, app:call('on', 'y', 'is_ready').result)
-    end
+  it('lets a renamed one count as ready', function()
+    local app = sim.app(files(UNIQUE))
+    app:call('fill', 1, 3)
+    app:push(files "y = { 'a', unique = true }")
+    assert.is_true(app:call('on', 'y', 'is_ready').result)
   end)
 end)
 

@@ -85,13 +85,6 @@ describe('a range without a value', function()
       assert.same({}, app.warnings)
     end
   end)
-
-  it('has a setting that no node of cluster version 5 gets', function()
-    local files = { ['procedures/p.lua'] = 'return function() end', ['app.settings.lua'] = 'return { explicit_ranges = false }' }
-    fails('explicit_ranges in app.settings.lua needs cluster version 6', sim.app, files, { cluster_version = 5 })
-    files['app.settings.lua'] = 'return { exact_numbers = true } -- no explicit_ranges'
-    assert.is_true(sim.app(files, { cluster_version = 5 }):call 'p')
-  end)
 end)
 
 describe('a nil at the end of a range', function()

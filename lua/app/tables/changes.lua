@@ -28,10 +28,6 @@ local END_BYTES_MAX = 1000 -- of the key at which a build ends. It is among the 
 ---@return boolean
 local function is_empty(tx, prefix) return tx:scan { prefix = prefix, limit = 1 }[1] == nil end
 
--- Stores of earlier releases maintain no replaced index, and cannot count rows.
----@return boolean
-local function is_upgraded() return native.cluster_version() >= 6 end
-
 -- Starts a task, or the next one that has work to do. If none has, the index gets its last stage.
 ---@param tx flotilla.Tx
 ---@param stored flotilla.TableState
@@ -47,7 +43,7 @@ local function start(tx, stored, index, task, rows_end)
   if task == 'fill' then job.prefix, job.to = index.rows, rows_end end
   tx:cancel(count_key)
   if task and not is_empty(tx, job.prefix) then
-    if task == 'fill' and is_upgraded() then native.schedule(tx, count_key, 0, '.index_count', count_key, name, job.prefix, job.to, 0) end
+    if task == 'fill' then native.schedule(tx, count_key, 0, '.index_count', count_key, name, job.prefix, job.to, 0) end
     return record.start(tx, name, job, (task == 'sweep' or task == 'tidy') and 0 or nil)
   end
   jobs.cancel(tx, name)
@@ -203,7 +199,7 @@ local function settle_table(tx, name, stored, t)
   for _, index in ipairs(t and t.indexes or {}) do declared[index.name] = index end
   for index_name, known in pairs(stored.indexes) do
     if known.stage ~= 'removing' and known.signature ~= (declared[index_name] or {}).signature then
-      lacked[#lacked + 1] = state.is_whole(known) and is_upgraded() and schema.index(name, index_name, known) or nil
+      lacked[#lacked + 1] = state.is_whole(known) and schema.index(name, index_name, known) or nil
       known.stage, changed[index_name] = 'removing', true
     elseif known.stage == 'building' or known.stage == 'removing' then -- a dump brings a job without its timer
       changed[index_name] = not native.timer(record.key(state.job_name(schema.index(name, index_name, known)))) or nil

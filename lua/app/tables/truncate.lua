@@ -17,7 +17,6 @@ function truncate.job_name(name) return 'truncate ' .. name end
 ---@param done string?  the procedure that gets (tx, the table's name) at the end
 ---@return string
 function truncate.start(tx, t, done)
-  if native.cluster_version() < 6 then error('truncating needs cluster version 6: upgrade, and run flotilla cluster finalize', 0) end
   if type(done) == 'string' and done:find '^%.' then error(('the app has no procedures/%s.lua'):format(done), 0) end
   if done ~= nil then procedure_of(done) end
   local name = truncate.job_name(t.name)

@@ -11,7 +11,6 @@
 #include "cluster/pd_service.h"
 #include "node_int.h"
 #include "pd/users.h"
-#include "pd/version.h"
 #include "revoked.h"
 #include "users_copy.h"
 
@@ -175,32 +174,11 @@ static void fill_record(struct change_op *op, struct bytes command, const struct
                                    .result = BYTES("OK") };
 }
 
-/* Checks that all stores and gateways run a version that supports users. An older node would accept every client. */
-static err_t check_node_versions(struct node *n, struct err *e)
-{
-    struct pd_view view;
-    err_t rc = pd_check_version(n->pd, PD_VERSION_USERS, e);
-    if (rc == ERR_OK)
-        rc = pd_get_stores(n->pd, &view, e);
-    for (size_t i = 0; rc == ERR_OK && i < view.store_count; i++) {
-        const struct pd_store_view *s = &view.stores[i];
-        if (strcmp(s->state, "gateway") == 0 && s->version < PD_VERSION_USERS)
-            rc =
-                err_set(e, ERR_UPGRADE_REQUIRED,
-                        "gateway %llu runs an earlier version, which does not check users: upgrade "
-                        "it first",
-                        (unsigned long long)s->id);
-    }
-    return rc;
-}
-
-/* For user.import: checks the versions of all nodes, and reads the users of the backup. */
+/* For user.import: reads the users of the backup. */
 static err_t read_import(struct change_op *op, const struct value *arguments, struct err *e)
 {
     struct node *n = op->node;
-    err_t rc = check_node_versions(n, e);
-    if (rc == ERR_OK)
-        rc = pd_check_version(n->pd, PD_VERSION_PASSWORDS, e);
+    err_t rc = pd_check_leader(n->pd, e);
     if (rc == ERR_OK)
         rc = node_users_parse(n, arguments, &op->imported, e);
     op->change.replaces = value_get_bool(arguments, "replace", false);
@@ -223,7 +201,7 @@ static err_t check_creation(struct node *n, struct bytes name, struct err *e)
                        "a node of this cluster has the name \"%.*s\" in its certificate: choose "
                        "another name for the user",
                        (int)name.len, (const char *)name.data);
-    return check_node_versions(n, e);
+    return pd_check_leader(n->pd, e);
 }
 
 /* The first step of a change that deletes users, so that no crash can leave certificates that would work again. It
@@ -302,14 +280,8 @@ void node_users_change(struct node *n, const struct value *arguments,
         rc = check_creation(n, c->name, &request->error);
     else if (c->kind == PD_CHANGE_IMPORT)
         rc = read_import(op, arguments, &request->error);
-    else if (c->kind == PD_CHANGE_PASSWORD)
-        rc = pd_check_version(n->pd, PD_VERSION_PASSWORDS, &request->error);
     else if (c->kind == PD_CHANGE_GRANT || c->kind == PD_CHANGE_REVOKE)
         rc = read_right(n, arguments, c, &request->error);
-    if (rc == ERR_OK && c->right == PD_RIGHT_BACKUP)
-        rc = pd_check_version(n->pd, PD_VERSION_BACKUP_RIGHT, &request->error);
-    if (rc == ERR_OK && c->grant.kind != PD_GRANT_KEYS)
-        rc = pd_check_version(n->pd, PD_VERSION_PROCEDURES, &request->error);
     if (rc == ERR_OK && c->kind != PD_CHANGE_NONE)
         rc = pd_paused_check_writes(n->pd, &request->error);
     if (rc == ERR_OK && revokes)

@@ -14,7 +14,6 @@
 #include "dispatcher/row.h"
 #include "node_int.h"
 #include "cluster/pd_client.h"
-#include "pd/version.h"
 #include "revoked.h"
 
 #define ALL "*" /* stands for all namespaces */
@@ -115,8 +114,6 @@ static err_t add_grant(const struct node *n, struct pd_users *users, struct byte
         !pd_grant_parse(value_get_bytes(grant, "right", BYTES("")), &g))
         return err_set(e, ERR_INVALID_ARGUMENT, "user \"%.*s\" has an unknown right",
                        (int)user_name.len, (const char *)user_name.data);
-    if (g.kind != PD_GRANT_KEYS && pd_check_version(n->pd, PD_VERSION_PROCEDURES, e) != ERR_OK)
-        return e->code;
     if (!bytes_equal(ns_name, BYTES(ALL))) {
         if (!node_pd_client_namespace_by_name(n->pd_client, ns_name, &ns))
             return err_set(e, ERR_NOT_FOUND,
@@ -199,9 +196,6 @@ err_t node_users_parse(const struct node *n, const struct value *arguments, stru
         rc = add_users(&users, list, /* admins */ false, e);
     for (size_t i = 0; rc == ERR_OK && i < list->count; i++)
         rc = add_rights(n, &users, &list->items[i], e);
-    for (size_t i = 0; rc == ERR_OK && i < users.count; i++)
-        if ((users.items[i].rights & PD_RIGHT_BACKUP) != 0)
-            rc = pd_check_version(n->pd, PD_VERSION_BACKUP_RIGHT, e);
     if (rc == ERR_OK)
         pd_users_put(ret, &users);
     value_free(copy);

@@ -17,7 +17,6 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "net/frame.h"
-#include "pd/version.h"
 #include "proto/backuppb.h"
 #include "region/change_log.h"
 
@@ -296,8 +295,7 @@ void changes_handle_plan(void *user, const struct node_call *call)
         PB_DECODE_REQUEST(ChangesPlanRequest, call->request->body, &arena, &e);
     err_t rc = q == NULL    ? e.code
                : b->stopped ? err_set(&e, ERR_UNAVAILABLE, "the node is stopping: ask another one")
-                            : node_pd_client_check_version(b->node->pd_client, PD_VERSION_ARCHIVE,
-                                                           "following the changes", &e);
+                            : ERR_OK;
     if (rc == ERR_OK)
         begin(b, call, q);
     else

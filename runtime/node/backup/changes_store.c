@@ -10,7 +10,6 @@
 #include "base/keys.h"
 #include "base/must.h"
 #include "kv/forward.h"
-#include "pd/version.h"
 #include "proto/backuppb.h"
 #include "region/change_log.h"
 #include "txn/txn.h"
@@ -67,8 +66,7 @@ void changes_survey(struct node_backups *b, uint64_t from, uint64_t to, struct b
 {
     struct node *n = b->node;
     region_change_log_keep(n->regions);
-    if (to != 0 && from == to && /* a follower plans an empty span before it begins a chain */
-        node_pd_client_min_version(n->pd_client) >= PD_VERSION_REPOSITORIES)
+    if (to != 0 && from == to) /* a follower plans an empty span before it begins a chain */
         region_change_log_hold(n->regions, from);
     struct storage_changes_cursor cursor = storage_changes_cursor(n->store, from, to);
     struct survey s = { .m = PB(ChangesSurveyResponse, .status = PB(Status),

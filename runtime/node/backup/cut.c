@@ -12,7 +12,6 @@
 #include "decode/message.h"
 #include "eventual/eventual.h"
 #include "pd/revisions.h"
-#include "pd/version.h"
 #include "proto/backuppb.h"
 
 #define POLL_NS MS /* interval of the checks whether a step is done */
@@ -63,14 +62,14 @@ struct regions_answer {
     PbBackupStepResponse *m;
 };
 
+enum { REDIS_ROWS_VERSION = 5 }; /* earlier clusters would misread the rows of Redis */
+
 static void add_namespace(void *user, const struct storage_namespace *ns)
 {
     struct regions_answer *a = user;
     /* The mode as a restore requests it. That adds "+merge" by itself, but no slots. */
     struct mode mode =
         ns->mode.merges ? mode_make(ns->mode.kind, ns->mode.slots, /* merges */ false) : ns->mode;
-    bool has_new_rows =
-        mode.is_redis && node_pd_client_version(a->node->pd_client) >= PD_VERSION_REDIS_ROWS;
     PB_ADD(&a->arena, a->m, namespaces,
            PB_NEW(&a->arena, BackupNamespace, .id = ns->id,
                   .name = pb_copy(&a->arena, BYTES(ns->name)),
@@ -79,7 +78,7 @@ static void add_namespace(void *user, const struct storage_namespace *ns)
                   .origin = pb_copy(&a->arena, ns->origin),
                   .replicas = pd_get_replicas(a->node->pd, ns->id),
                   .has_app = pd_revisions_has_app(a->node->pd, ns->id),
-                  .cluster_version = has_new_rows ? PD_VERSION_REDIS_ROWS : 0,
+                  .cluster_version = mode.is_redis ? REDIS_ROWS_VERSION : 0,
                   .restoring = ns->restoring || storage_namespace_is_dropped(ns)));
 }
 

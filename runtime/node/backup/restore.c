@@ -16,9 +16,6 @@
 #include "proto/backuppb.h"
 #include "txn/step.h"
 
-/* how long a client waits before it retries, if this node has not learned the cluster's version yet */
-enum { VERSION_BACKOFF_MS = 100 };
-
 struct request {
     struct node *node;
     const struct node_drops *drops;
@@ -72,55 +69,10 @@ static bool decode_txn_row(const struct command *c, struct txn_side *ret)
                : txn_row_decode(c->expected_version, c->value, &ret->row);
 }
 
-static bool is_long_list(struct bytes keys)
-{
-    struct bytes key;
-    size_t count = 0, bytes = 0;
-    for (; txn_take_key(&keys, &key); count++)
-        bytes += key.len;
-    return count > TXN_OLD_COUNT_MAX || bytes > TXN_OLD_KEY_BYTES_MAX;
-}
-
-/* Returns the cluster version that a row of a txn namespace needs; 0: any that has such namespaces. */
-static uint32_t version_of_row(struct node *n, const struct command *c)
-{
-    const struct storage_namespace *ns =
-        node_pd_client_namespace_by_id(n->pd_client, c->namespace_id);
-    struct txn_side side;
-    struct txn_op op;
-    if (ns == NULL || ns->mode.kind != MODE_TXN || !decode_txn_row(c, &side))
-        return 0;
-    if (side.keys.len > 0 && side.keys.data[0] == 0) /* an empty key: the lock lists ranges */
-        return PD_VERSION_LARGE_CALLS;
-    bool is_of_version_4 =
-        side.row.timer.id != 0 || is_long_list(side.keys) || side.row.committed != 0 ||
-        side.row.lock.stamp != 0 ||
-        (txn_take_op(&side.pending, &op) &&
-         (op.sets_timer || op.expires != 0 || op.keeps_expiry || op.write >= TXN_WRITE_KEEP));
-    return is_of_version_4 ? PD_VERSION_PROCEDURES : 0;
-}
-
 void node_restore_write(void *self, struct region_write *w)
 {
     const struct node_modes *modes = self;
-    struct node *n = modes->node;
-    uint32_t version = PD_VERSION_RESTORE;
-    for (uint32_t i = 0; i < w->count; i++)
-        version = w->commands[i].fill != COMMAND_FILL_NONE ? PD_VERSION_FILL : version;
-    /* RestoreBegin tells the client the version, but a client may skip that request */
-    w->rc = node_pd_client_check_version(n->pd_client, version, "restore", &w->error);
-    uint32_t present = node_pd_client_version(n->pd_client);
-    for (uint32_t i = 0; present < PD_VERSION_LARGE_CALLS && i < w->count && w->rc == ERR_OK; i++)
-        if ((version = version_of_row(n, &w->commands[i])) > present)
-            w->rc = node_pd_client_check_version(
-                n->pd_client, version, "the timers, calls or commits in this backup", &w->error);
-    if (w->rc == ERR_OK) {
-        node_hashed_write_rows(modes->self[MODE_HASH], w);
-        return;
-    }
-    w->hint = (struct region_hint){ 0 };
-    w->backoff_ms = w->rc == ERR_SERVER_IS_BUSY ? VERSION_BACKOFF_MS : 0;
-    w->done(w);
+    node_hashed_write_rows(modes->self[MODE_HASH], w);
 }
 
 /* Returns the stamp of a row; 0: it has none. */
@@ -165,7 +117,7 @@ static err_t check_txn_row(const struct storage_namespace *ns, struct command *c
     return ERR_OK;
 }
 
-/* Only a standby takes rows that replace others. Its flag needs cluster version 6. */
+/* Only a standby takes rows that replace others. */
 static err_t check_replacing_row(struct node_pd_client *pd_client,
                                  const struct storage_namespace *ns, struct command *c)
 {
@@ -298,7 +250,7 @@ static void begin_or_rename(struct region_barrier *barrier)
         request_free(q);
         return;
     }
-    err_t rc = pd_check_version(q->node->pd, PD_VERSION_RESTORE, &e);
+    err_t rc = pd_check_leader(q->node->pd, &e);
     if (rc == ERR_OK && q->end == NULL) { /* RestoreBegin */
         NODE_ANSWER(&q->call, RestoreBeginResponse, .stamp = region_hlc(q->node->regions),
                     .cluster_version = pd_version(q->node->pd));

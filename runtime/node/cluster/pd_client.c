@@ -40,20 +40,6 @@ uint32_t node_pd_client_version(const struct node_pd_client *a)
     return a->metadata.version;
 }
 
-err_t node_pd_client_check_version(const struct node_pd_client *a, uint32_t version,
-                                   const char *feature, struct err *e)
-{
-    if (a->metadata.version >= version)
-        return ERR_OK;
-    if (!config_is_gateway(&a->node->config) && a->min_version < version)
-        return err_set(e, ERR_UPGRADE_REQUIRED,
-                       "the cluster's version does not support %s: upgrade all stores, then run "
-                       "flotilla cluster finalize",
-                       feature);
-    return err_set(e, ERR_SERVER_IS_BUSY,
-                   "this node does not know yet that the cluster's version allows %s", feature);
-}
-
 uint32_t node_pd_client_min_version(const struct node_pd_client *a)
 {
     return a->min_version;
@@ -371,11 +357,7 @@ static void require_version(struct node_pd_client *a, uint32_t version)
 static void use_version(struct node_pd_client *a)
 {
     uint32_t version = a->answered_sent_at != 0 ? a->metadata.version : a->min_version;
-    region_store_mark_requests(a->node->regions, version >= PD_VERSION_REQUESTS);
-    region_store_keep_sizes(a->node->regions, version >= PD_VERSION_SIZES);
     region_store_omit_live_sizes(a->node->regions, version < PD_VERSION_LIVE_SIZES);
-    region_store_bind_stamps(a->node->regions, version >= PD_VERSION_SAFE_STAMPS);
-    region_store_confirm(a->node->regions, version >= PD_VERSION_DAMAGE);
 }
 
 /* The PD leader has accepted the heartbeat: applies the metadata in its response, and runs the operators. */
@@ -414,7 +396,6 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     }
     if (changed)
         metadata_changed(a);
-    a->operators.cluster_version = answer.version;
     use_version(a);
     node_quotas_update(a->node, in);
     region_change_log_keep_after(a->node->regions, answer.keep_changes_after);

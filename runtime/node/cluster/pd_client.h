@@ -62,11 +62,6 @@ bool node_pd_client_is_starting(const struct node_pd_client *a);
 uint64_t node_pd_client_heartbeat_age(const struct node_pd_client *a);
 /* Returns the version of the cluster (pd/version.h), which outlasts a restart; 0: not known yet. */
 uint32_t node_pd_client_version(const struct node_pd_client *a);
-/* Returns ERR_OK if the cluster has the `version` that a `feature` needs. This node's copy of the version may be out of
- * date until the next heartbeat. So the error is ERR_SERVER_IS_BUSY, unless the data directory of this store also shows
- * that the upgrade is not finalized: ERR_UPGRADE_REQUIRED. */
-MUST_USE err_t node_pd_client_check_version(const struct node_pd_client *a, uint32_t version,
-                                            const char *feature, struct err *e);
 /* Returns the min_version of this node's data directory: programs of an older version cannot open it (pd/version.h). */
 uint32_t node_pd_client_min_version(const struct node_pd_client *a);
 /* Returns why the last plan of the policies has failed, as of the last heartbeat; "": it has not. */

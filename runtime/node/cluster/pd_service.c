@@ -79,8 +79,7 @@ err_t node_pd_service_check_version(struct node *n, uint32_t version, struct err
 {
     struct region_info system;
     err_t rc = pd_check_version(n->pd, version, e);
-    if (rc == ERR_OK && version >= PD_VERSION_DIVIDED_BUCKETS &&
-        pd_version_with_gateways(n->pd) < version)
+    if (rc == ERR_OK && pd_version_with_gateways(n->pd) < version)
         return err_set(e, ERR_UPGRADE_REQUIRED,
                        "a gateway runs an earlier version: upgrade or stop it");
     if (rc != ERR_NOT_LEADER)

@@ -10,7 +10,6 @@
 #include "env/thread_cpu.h"
 #include "fields/pdpb.h"
 #include "node_int.h"
-#include "pd/version.h"
 
 #define PACE_NS  (90 * MS)
 #define COUNT_NS (500 * MS)           /* a heartbeat that comes sooner repeats the last usage */
@@ -184,7 +183,7 @@ void node_quotas_put_usage(struct node *n, struct node_delays *delays, struct bu
         bool is_exempt = node_quotas_connections(n, name, /* e */ NULL) == UINT64_MAX;
         value_set_u64(row, "connections", is_exempt ? 0 : n->hooks->connections_of(n, name));
     }
-    if (has_rows && node_pd_client_version(n->pd_client) >= PD_VERSION_TENANTS)
+    if (has_rows)
         must(value_pack(&usage, &packed));
     pb_append_bytes(heartbeat, PB_STORE_HEARTBEAT_REQUEST_QUOTA_USAGE, buf_bytes(&packed));
     value_put_nil(&usage);

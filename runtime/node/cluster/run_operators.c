@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "node_int.h"
-#include "pd/version.h"
 #include "region/merge.h"
 #include "reports.h"
 
@@ -73,11 +72,6 @@ static err_t run_operator(struct node_operators *o, const struct pd_operator *op
     case PD_OPERATOR_TRANSFER_LEADER:
         return do_transfer(o, op, info, e);
     case PD_OPERATOR_MERGE:
-        /* Stores below PD_VERSION_MERGE can lose writes in a merge. A PD leader of such a version sends merges anyway,
-         * so they must be refused here. */
-        if (o->cluster_version < PD_VERSION_MERGE)
-            return err_set(e, ERR_UPGRADE_REQUIRED,
-                           "region merges are disabled until the upgrade is finalized");
         return region_merge(o->regions, op->region,
                             (struct region_epoch){ op->conf_ver, op->version },
                             (struct region_epoch){ op->right_conf_ver, op->right_version }, e);

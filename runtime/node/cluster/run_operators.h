@@ -14,8 +14,6 @@ struct node_operators {
     const struct node *node; /* may be NULL */
     struct region_store *regions;
     struct logger *log;
-    /* from the last response of the PD leader (pd/version.h); 0: the PD leader is of the first release */
-    uint32_t cluster_version;
     /* ring buffer with the ids of the last operators in this PD session */
     uint64_t received[NODE_OPERATORS_KEPT];
     size_t next; /* how many ids were ever put into `received` */

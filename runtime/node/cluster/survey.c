@@ -10,7 +10,6 @@
 #include "net/status.h"
 #include "node_int.h"
 #include "other_stores.h"
-#include "pd/version.h"
 #include "proto/pdpb.h"
 #include "reports.h"
 
@@ -178,8 +177,7 @@ static void begin_round(struct env_timer *timer)
     struct node *n = s->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     env_timer_start(n->env, &s->timer, ROUND_NS);
-    if (m->version < PD_VERSION_SURVEY ||
-        (node_pd_client_has_heard(n->pd_client) && !node_stores_may_be_cut_off(n))) {
+    if (node_pd_client_has_heard(n->pd_client) && !node_stores_may_be_cut_off(n)) {
         drop_sources(s);
         return;
     }

@@ -32,8 +32,7 @@ void node_write_stop_describe(uint64_t stamp, struct value *status)
 /* The cache has a version as soon as it was read from the file STORES, or from a response. */
 static bool may_have_forgotten(const struct node *n)
 {
-    return node_pd_client_version(n->pd_client) == 0 && storage_starts(n->store)->count > 1 &&
-           node_pd_client_min_version(n->pd_client) >= PD_VERSION_WRITE_STOP;
+    return node_pd_client_version(n->pd_client) == 0 && storage_starts(n->store)->count > 1;
 }
 
 err_t node_write_stop_check(const struct node *n, struct err *e)

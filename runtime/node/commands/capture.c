@@ -9,7 +9,6 @@
 #include "node/command.h"
 #include "node_int.h"
 #include "pd/capture.h"
-#include "pd/version.h"
 #include "table.h"
 
 enum { PAGE_BYTES = 128 << 10, RETRY_MS = 500 };
@@ -79,7 +78,7 @@ NODE_CLUSTER_COMMAND(capture)
     struct buf text = { 0 };
     bool is_complete = false;
     (void)durable;
-    err_t rc = pd_check_version(n->pd, PD_VERSION_RULES, e);
+    err_t rc = pd_check_leader(n->pd, e);
     if (rc != ERR_OK)
         return rc;
     struct value *cursor = value_new(VALUE_MAP);

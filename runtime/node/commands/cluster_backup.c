@@ -16,7 +16,6 @@
 #include "pd/redis_options.h"
 #include "pd/revisions.h"
 #include "pd/rules.h"
-#include "pd/version.h"
 
 static void set_time(struct value *map, const char *name, uint64_t ms)
 {
@@ -94,7 +93,7 @@ static err_t describe_cluster(struct node *n, struct value *ret, struct err *e)
     value_set_text(ret, "owner", archive->owner);
     value_set_text(ret, "state", archive->state);
     value_set_number(ret, "reported_ms", (double)archive->reported_ms);
-    value_set_bool(ret, "can_register", pd_version(n->pd) >= PD_VERSION_REPOSITORIES);
+    value_set_bool(ret, "can_register", true); /* release 0.7 looks for it */
     list_placing_rules(pd_rules_in_force(n->pd), value_set_list(ret, "placing_rules"));
     value_set_text(ret, "event_classes", pd_get_event_classes(n->pd));
     storage_namespaces(n->store, add_settings,

@@ -12,7 +12,6 @@
 #include "drop/purge.h"
 #include "namespaces.h"
 #include "parts.h"
-#include "pd/version.h"
 #include "requests.h"
 
 #define TIMEOUT_NS (4 * SECOND) /* shorter than that of a node that has forwarded the command */
@@ -155,8 +154,7 @@ void node_keys_set_history(struct node *n, const struct value *arguments,
     struct err e = { 0 };
     struct bytes name = value_get_bytes(arguments, "name", BYTES(""));
     uint64_t history_s = value_get_u64(arguments, "history_s", UINT64_MAX);
-    err_t rc = pd_is_leader(n->pd) ? node_pd_service_check_version(n, PD_VERSION_HISTORY, &e)
-                                   : err_set(&e, ERR_NOT_LEADER, "this store is not the PD leader");
+    err_t rc = pd_check_leader(n->pd, &e);
     if (rc == ERR_OK && storage_namespace_find(n->store, name, &ns) != ERR_OK)
         rc = err_set(&e, ERR_NOT_FOUND,
                      "there is no namespace \"%.*s\": see flotilla namespace list",

@@ -98,12 +98,11 @@ static void policy_checked(void *user, err_t rc, const char *why)
         save_change(c, rc, why);
 }
 
-static void check_ended(void *user, err_t rc, const char *why, uint32_t version)
+static void check_ended(void *user, err_t rc, const char *why)
 {
     struct change *c = user;
     struct err *e = &c->request->error;
-    rc = rc == ERR_OK ? pd_check_version_of_rules(c->node->pd, version, e)
-                      : err_set(e, rc, "%s", why);
+    rc = rc == ERR_OK ? pd_check_leader(c->node->pd, e) : err_set(e, rc, "%s", why);
     if (rc != ERR_OK)
         end_change(c, rc);
     else
@@ -130,13 +129,12 @@ void node_policy_change(struct node *n, const struct value *arguments,
     else if (n->scripts != NULL)
         script_host_try_revision(n->scripts, c->draft, /* content */ NULL, check_ended, c);
     else
-        check_ended(c, ERR_OK, "", /* version */ 0);
+        check_ended(c, ERR_OK, "");
 }
 
-static void end_draft(void *user, err_t rc, const char *why, uint32_t version)
+static void end_draft(void *user, err_t rc, const char *why)
 {
     struct change *c = user;
-    (void)version;
     value_put_copy(c->request->result, &c->content);
     node_cluster_end(c->request, rc == ERR_OK ? rc : err_set(&c->request->error, rc, "%s", why));
     value_put_nil(&c->content);
@@ -238,9 +236,7 @@ static void check_app(struct change *c, bool is_push)
 {
     struct pd *pd = c->node->pd;
     uint64_t number = pd_revision_number(c->draft);
-    struct script_app_change change = { .is_push = is_push,
-                                        .is_first = number == 1,
-                                        .cluster_version = pd_version(pd) };
+    struct script_app_change change = { .is_push = is_push, .is_first = number == 1 };
     while (change.before == NULL && --number > 0 &&
            pd_revisions_get(pd, pd_revision_app(c->draft), number, &c->before,
                             &(struct err){ 0 }) == ERR_OK)
@@ -286,8 +282,7 @@ NODE_CLUSTER_COMMAND(app_history)
 NODE_CLUSTER_COMMAND(app_revision)
 {
     uint32_t app = 0;
-    err_t rc =
-        pd_check_version(n->pd, PD_VERSION_PROCEDURES, e); /* before a push creates a namespace */
+    err_t rc = pd_check_leader(n->pd, e);
     (void)durable;
     if (rc == ERR_OK)
         rc = find_app(n, arguments, &app, e);
@@ -295,8 +290,7 @@ NODE_CLUSTER_COMMAND(app_revision)
         rc =
             pd_revisions_get(n->pd, app, value_get_u64(arguments, "revision", PD_IN_FORCE), ret, e);
     if (rc == ERR_OK)
-        value_set_bool(ret, "is_lenient",
-                       script_app_settings_are_lenient(value_get(ret, "files"), pd_version(n->pd)));
+        value_set_bool(ret, "is_lenient", script_app_settings_are_lenient(value_get(ret, "files")));
     return rc;
 }
 

@@ -9,7 +9,6 @@
 #include "base/must.h"
 #include "cluster/pd_client.h"
 #include "node_int.h"
-#include "pd/version.h"
 #include "requests.h"
 #include "txn/row.h"
 
@@ -103,9 +102,6 @@ void node_command_timers(struct node *n, const struct value *arguments,
         rc = err_set(e, ERR_TOO_LARGE, "a key is too long: at most %d bytes", KEYS_LEN_MAX);
     else if (to.len > 0 && bytes_compare(from, to) > 0)
         rc = err_set(e, ERR_INVALID_ARGUMENT, "the range ends before it starts: swap the keys");
-    else
-        rc = node_pd_client_check_version(n->pd_client, PD_VERSION_APP_LIBRARY, "a list of timers",
-                                          e);
     if (rc != ERR_OK) {
         request->result = NULL;
         node_cluster_end(request, rc);

@@ -6,7 +6,6 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "node_int.h"
-#include "pd/version.h"
 
 #define POLL_NS (50 * MS)   /* while a name is not free */
 #define IDLE_NS (1000 * MS) /* otherwise: a new leader of region 1 continues after this time */
@@ -251,7 +250,7 @@ void node_drop(struct node_drops *d, const struct value *arguments,
     op->owner = d;
     op->request = request;
     op->until = env_now(n->env) + WAIT_NS;
-    err_t rc = pd_check_version(n->pd, PD_VERSION_DROP, &request->error); /* also: ERR_NOT_LEADER */
+    err_t rc = pd_check_leader(n->pd, &request->error);
     if (rc == ERR_OK)
         rc = find_target(n, arguments, &op->ns, &request->error);
     if (rc == ERR_OK)

@@ -8,7 +8,6 @@
 #include "base/must.h"
 #include "eventual/eventual.h"
 #include "node_int.h"
-#include "pd/version.h"
 #include "region/background.h"
 #include "storage/apps.h"
 #include "storage/rows.h"
@@ -19,8 +18,6 @@ enum {
     ROUND_TICKS = 10,   /* between two rounds, unless another namespace was dropped */
     REQUESTS_MAX = 256, /* of followers in one round */
     CHECKS_KEPT = 64,
-    BATCH_COMMANDS = 1024,
-    BATCH_BYTES = 32 << 10, /* of their bodies; fits into the smallest log entry */
 };
 
 struct purge_range {
@@ -44,9 +41,8 @@ struct node_purge {
     struct node_eventual *eventual;
     struct env_timer timer, pause /* between two batches */;
     unsigned slowdown;   /* of the batch */
-    bool clears;         /* the batch may be a COMMAND_CLEAR */
-    bool clears_results; /* and that deletes recorded results too */
-    bool advances;       /* the range has no row before the batch's last key */
+    bool clears_results; /* a COMMAND_CLEAR deletes recorded results too */
+    bool advances;       /* the range has no row before the command's key */
     bool stopped;
     unsigned ticks; /* since the last round began */
     size_t dropped; /* how many namespaces were dropped then */
@@ -62,11 +58,10 @@ struct node_purge {
     struct env_job job;
     err_t rc;
     struct err error;
-    /* The batch. Its `count` bodies follow each other in `bytes`. */
-    struct buf bytes;
-    uint32_t count, count_max;
-    struct command commands[BATCH_COMMANDS];
-    struct bytes bodies[BATCH_COMMANDS];
+    /* The batch is one command. */
+    struct buf bytes; /* its body; empty: there is none */
+    struct bytes body;
+    struct command command;
     struct region_write write;
 };
 
@@ -102,25 +97,11 @@ static void range_free(struct purge_range *r)
 static void add_command(struct node_purge *p, enum command_kind kind, struct bytes key,
                         struct bytes value)
 {
-    struct command *c = &p->commands[p->count];
-    size_t before = p->bytes.len;
-    *c = (struct command){ .kind = kind,
-                           .namespace_id = load_u32_be(key.data),
-                           .key = bytes_from(key.data + 4, key.len - 4),
-                           .value = value };
-    must(command_encode(c, &p->bytes));
-    p->bodies[p->count++].len = p->bytes.len - before;
-}
-
-/* Adds the deletes of a key to the batch. Returns true if it has room for another key. */
-static bool add_key(void *user, struct bytes key, bool raw, bool versioned)
-{
-    struct node_purge *p = user;
-    if (raw)
-        add_command(p, COMMAND_RAW_DELETE, key, BYTES(""));
-    if (versioned)
-        add_command(p, COMMAND_PURGE, key, BYTES(""));
-    return p->count + 2 <= p->count_max && p->bytes.len < BATCH_BYTES / p->slowdown;
+    p->command = (struct command){ .kind = kind,
+                                   .namespace_id = load_u32_be(key.data),
+                                   .key = bytes_from(key.data + 4, key.len - 4),
+                                   .value = value };
+    must(command_encode(&p->command, &p->bytes));
 }
 
 /* Makes a batch that clears the key's namespace within the range. */
@@ -170,33 +151,25 @@ static void read_keys(struct env_job *job)
     struct purge_range *r = first_range(p);
     struct storage_range range = { .start = buf_bytes(&r->start), .end = buf_bytes(&r->end) };
     buf_clear(&p->bytes);
-    p->count = 0;
     p->rc = add_app(p, r);
-    if (p->rc == ERR_OK && p->count == 0 && r->is_requested) {
+    if (p->rc == ERR_OK && p->bytes.len == 0 && r->is_requested) {
         (void)add_clear(p, range.start, /* raw */ true, /* versioned */ true);
         r->is_requested = false;
     }
-    if (p->rc == ERR_OK && p->count == 0 && r->check != 0 && p->clears_results)
+    if (p->rc == ERR_OK && p->bytes.len == 0 && r->check != 0 && p->clears_results)
         p->rc = add_results(p, r);
-    p->advances = p->count == 0;
-    if (p->rc == ERR_OK && p->count == 0)
-        p->rc =
-            storage_each_key(p->node->store, &range, p->clears ? add_clear : add_key, p, &p->error);
-    const uint8_t *at = p->bytes.data;
-    for (uint32_t i = 0; i < p->count && p->rc == ERR_OK; at += p->bodies[i++].len) {
-        p->bodies[i].data = at;
-        p->rc = command_decode(p->commands[i].kind, p->bodies[i], &p->commands[i], &p->error);
-    }
+    p->advances = p->bytes.len == 0;
+    if (p->rc == ERR_OK && p->bytes.len == 0)
+        p->rc = storage_each_key(p->node->store, &range, add_clear, p, &p->error);
+    p->body = buf_bytes(&p->bytes);
+    if (p->rc == ERR_OK && p->body.len > 0)
+        p->rc = command_decode(p->command.kind, p->body, &p->command, &p->error);
 }
 
 /* Reads the next batch: of the first range if `goes_on`, else of the one after it. */
 static void next_batch(struct node_purge *p, bool goes_on)
 {
-    /* A store never accepts a batch above region.uncommitted_max. Half of that is left to clients. */
-    uint32_t fitting = p->node->config.region.uncommitted_max / 2;
     p->slowdown = region_background_slowdown(p->node->regions, ENV_SLOWDOWN_MAX);
-    p->count_max = (fitting < BATCH_COMMANDS ? fitting : BATCH_COMMANDS) / p->slowdown;
-    p->clears = node_pd_client_version(p->node->pd_client) >= PD_VERSION_CLEAR;
     p->clears_results = node_pd_client_places(p->node->pd_client);
     if (!goes_on && running_check(p) != NULL)
         running_check(p)->ranges--;
@@ -206,12 +179,12 @@ static void next_batch(struct node_purge *p, bool goes_on)
         env_work(p->lane, &p->job);
 }
 
-/* The next batch begins with the last key, which has no rows now. After an error the next round tries again: the
+/* The next batch begins with the command's key, which has no rows now. After an error the next round tries again: the
  * region may have changed, or have another leader. */
 static void batch_written(struct region_write *w)
 {
     struct node_purge *p = container_of(w, struct node_purge, write);
-    const struct command *last = &p->commands[p->count - 1];
+    const struct command *last = &p->command;
     uint8_t key[REGION_KEY_MAX];
     store_u32_be(key, last->namespace_id);
     if (last->key.len > 0)
@@ -243,11 +216,11 @@ static void leader_answered(struct node_cluster_request *request)
 /* Nothing waits for the answer: the next round finds the rows that are still there. */
 static void tell_leader(struct node_purge *p)
 {
-    if (p->arguments != NULL || p->commands[0].kind != COMMAND_CLEAR)
+    if (p->arguments != NULL || p->command.kind != COMMAND_CLEAR)
         return;
     p->arguments = value_new(VALUE_MAP);
     value_set_u64(p->arguments, "region", first_range(p)->region);
-    value_set_u64(p->arguments, "id", p->commands[0].namespace_id);
+    value_set_u64(p->arguments, "id", p->command.namespace_id);
     p->to_leader = (struct node_cluster_request){ .done = leader_answered };
     node_cluster_run(p->node, "namespace.purge", p->arguments, &p->to_leader);
 }
@@ -259,16 +232,16 @@ static void keys_read(struct env_job *job)
     if (p->rc != ERR_OK)
         logger_warn(n->log, "the rows of a dropped namespace could not be read",
                     logger_err(&p->error));
-    bool has_batch = p->rc == ERR_OK && p->count > 0 && !p->stopped;
+    bool has_batch = p->rc == ERR_OK && p->body.len > 0 && !p->stopped;
     if (has_batch && !first_range(p)->leads)
         tell_leader(p);
     if (!has_batch || !first_range(p)->leads) {
         next_batch(p, /* goes_on */ false);
         return;
     }
-    p->write = (struct region_write){ .commands = p->commands,
-                                      .bodies = p->bodies,
-                                      .count = p->count,
+    p->write = (struct region_write){ .commands = &p->command,
+                                      .bodies = &p->body,
+                                      .count = 1,
                                       .deadline = env_now(n->env) + TIMEOUT_NS,
                                       .when_full = true,
                                       .done = batch_written };
@@ -357,9 +330,8 @@ static size_t count_dropped(const struct pd_metadata *m, const struct region_inf
 bool node_purge_confirm(struct node_purge *p, uint64_t region)
 {
     struct region_info info;
-    /* Before that version a purge deletes key by key, which would hold up repairs for long. */
-    if (p == NULL || p->stopped || node_pd_client_version(p->node->pd_client) < PD_VERSION_CLEAR ||
-        region_info(p->node->regions, region, &info) != ERR_OK || !info.leads)
+    if (p == NULL || p->stopped || region_info(p->node->regions, region, &info) != ERR_OK ||
+        !info.leads)
         return true;
     const struct pd_metadata *m = node_pd_client_metadata(p->node->pd_client);
     size_t dropped = count_dropped(m, &info);
@@ -397,7 +369,7 @@ err_t node_purge_for_follower(struct node_purge *p, const struct value *argument
     const struct storage_namespace *ns = pd_metadata_find_namespace(
         node_pd_client_metadata(p->node->pd_client), (uint32_t)value_get_u64(arguments, "id", 0));
     bool was_idle = list_empty(&p->ranges);
-    if (ns != NULL && p->clears && p->requests++ < REQUESTS_MAX)
+    if (ns != NULL && p->requests++ < REQUESTS_MAX)
         add_ranges(&(struct walk){ p, ns, ns + 1, .is_requested = true }, &region);
     if (was_idle)
         next_batch(p, /* goes_on */ true);

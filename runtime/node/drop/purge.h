@@ -5,9 +5,9 @@
  *   to purge           [ .... ]     [ ]       [ ........ ]
  *
  * A round goes through these ranges: it finds the next row in a lane, proposes a COMMAND_CLEAR of its namespace, and
- * repeats. Before cluster version 5 it proposes the deletes of some keys instead. It keeps no durable state. Rounds go
- * on for ever, so they also find the rows that a failure has left, and rows that arrive late, such as the pending
- * writes of a store that was cut off. With hard rules, the regions' gate refuses those (cluster/write_stop.c).
+ * repeats. It keeps no durable state. Rounds go on for ever, so they also find the rows that a failure has left, and
+ * rows that arrive late, such as the pending writes of a store that was cut off. With hard rules, the regions' gate
+ * refuses those (cluster/write_stop.c).
  *
  * A damaged file can bring cleared rows back on one replica alone. So followers look too, and tell their leader. */
 #pragma once

@@ -21,11 +21,8 @@
 #include "hashed_int.h"
 #include "buckets/local_read.h"
 #include "drop/drop.h"
-#include "pd/version.h"
 
 #define TIMEOUT_NS UINT64_C(10000000000) /* no scan takes longer, even if its deadline is later */
-
-enum { PD_VERSION_REVERSE = 3 }; /* of the cluster */
 
 struct hashed_scan {
     struct node_hashed *owner;
@@ -364,11 +361,7 @@ void node_hashed_scan(void *self, struct region_scan *s)
     s->backoff_ms = 0;
     s->hint = (struct region_hint){ 0 };
     s->error = (struct err){ 0 };
-    /* a store of an earlier version would ignore the field `down` */
-    s->rc = s->args.down
-                ? node_pd_client_check_version(h->node->pd_client, PD_VERSION_REVERSE,
-                                               "reverse scans of hash namespaces", &s->error)
-                : ERR_OK;
+    s->rc = ERR_OK;
     struct slots slots = node_hashed_layout(h, s->args.ns).slots;
     if (slots.buckets == 0)
         s->rc = node_dropped_meanwhile(s->args.ns, &s->error);

@@ -9,7 +9,6 @@
 #include "decode/message.h"
 #include "fields/kvrpc.h"
 #include "parts.h"
-#include "pd/version.h"
 #include "proto/pdpb.h"
 
 #define CREATE_NS (5 * SECOND)
@@ -45,12 +44,9 @@ err_t http_access_find_own_namespaces(struct node *n, bool may_create,
     /* In this order: a node that knows a namespace knows all older ones. */
     uint32_t pointers = id_of(n, NODE_IDEMPOTENCY_NAMESPACE);
     uint32_t records = id_of(n, NODE_RECORDS_NAMESPACE);
-    uint32_t version = node_pd_client_version(n->pd_client);
-    bool lacks_records = records == 0 && version >= PD_VERSION_HTTP_RECORDS;
-    const char *name = lacks_records ? NODE_RECORDS_NAMESPACE : NODE_IDEMPOTENCY_NAMESPACE;
+    const char *name = records == 0 ? NODE_RECORDS_NAMESPACE : NODE_IDEMPOTENCY_NAMESPACE;
     struct buf body = { 0 };
-    /* A new cluster has the first version for a moment. */
-    if (may_create && version >= PD_VERSION_TXN && (lacks_records || pointers == 0)) {
+    if (may_create && (records == 0 || pointers == 0)) {
         PB_ENCODE(&body, PB(CreateNamespaceRequest, .name = PB_TEXT(name), .mode = PB_TEXT("txn")));
         http_access_ask(n, /* caller */ NULL, NET_CREATE_NAMESPACE, /* trace */ BYTES(""),
                         env_now(n->env) + CREATE_NS, &body, ignore_response, NULL);
@@ -80,8 +76,7 @@ void http_access_prepare_for_cuts(struct node *n)
     if (!n->config.http.data_api)
         return;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    if (m->store_count > 1 && m->version >= PD_VERSION_HTTP_RECORDS && is_in_use(m) &&
-        node_pd_client_has_heard(n->pd_client) &&
+    if (m->store_count > 1 && is_in_use(m) && node_pd_client_has_heard(n->pd_client) &&
         node_pd_client_heartbeat_age(n->pd_client) < CREATE_NS)
         (void)!http_access_find_own_namespaces(
             n, /* may_create */ true, &(struct http_own_namespaces){ 0 }, &(struct err){ 0 });

@@ -16,8 +16,8 @@ struct storage_namespace;
 MUST_USE err_t http_access_find_namespace(struct node *n, const char *name,
                                           struct storage_namespace *ret, struct err *e);
 
-/* The ids of the namespaces for idempotency keys (steps.h). From cluster version 5 on, that of the records is created
- * first. So if that of the pointers is older, it is from before, and may have records too. */
+/* The ids of the namespaces for idempotency keys (steps.h). That of the records is created first. So if that of the
+ * pointers is older, it is from before release 0.5, and may have records too. */
 struct http_own_namespaces {
     uint32_t pointers, records; /* `records` 0: there is none yet */
 };

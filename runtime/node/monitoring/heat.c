@@ -13,7 +13,6 @@
 #include "commands/cluster_commands.h"
 #include "hot.h"
 #include "parts.h"
-#include "pd/version.h"
 
 /* interval between a node's requests while it has no column */
 #define RETRY_NS (2 * SECOND)
@@ -68,20 +67,14 @@ static void follow_region_1(struct node_heat *h)
     }
 }
 
-static bool copies_details(const struct node_heat *h)
-{
-    return h->details_until != 0 &&
-           node_pd_client_version(h->node->pd_client) >= PD_VERSION_LOAD_HISTORY;
-}
-
 static void request_columns(struct node_heat *h, uint64_t store)
 {
     h->asking = true;
     value_set_u64(h->arguments, "id", store);
     value_set_u64(h->arguments, "since_ms", day_newest_ms(&h->day));
     value_set_u64(h->arguments, "page_bytes", h->day.limits.page_bytes);
-    node_cluster_run(h->node, copies_details(h) ? "store.history" : "cluster.heat", h->arguments,
-                     &h->request);
+    node_cluster_run(h->node, h->details_until != 0 ? "store.history" : "cluster.heat",
+                     h->arguments, &h->request);
 }
 
 static void column_request_done(struct node_cluster_request *request)
@@ -108,7 +101,7 @@ static void follow_leader(struct node_heat *h)
         h->former_leader = leader;
     pd_stats(n->pd, &h->counted);
     if (now < h->next_request || leader == 0 ||
-        (!copies_details(h) && n->config.http.address[0] == '\0'))
+        (!h->details_until != 0 && n->config.http.address[0] == '\0'))
         return;
     h->next_request = now + (h->day.count == 0 ? RETRY_NS : DAY_STEP_MS * MS);
     request_columns(h, leader);
@@ -120,7 +113,7 @@ static void follow_leader(struct node_heat *h)
 static bool ask_next_peer(struct node_heat *h)
 {
     struct pd_region_view r;
-    if (!copies_details(h) || !pd_find_region(h->node->pd, REGION_SYSTEM, &r))
+    if (!h->details_until != 0 || !pd_find_region(h->node->pd, REGION_SYSTEM, &r))
         return false;
     if (h->former_leader != 0 && r.peer_count == 1) { /* the only replica has moved here */
         request_columns(h, h->former_leader);

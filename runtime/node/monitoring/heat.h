@@ -4,7 +4,7 @@
  *   PD leader                     adds a column every 30 s. A new one first copies what it lacks from the former one,
  *                                 and from the other replicas of region 1
  *   other replicas of region 1    copy new columns from the PD leader (store.history)
- *   other nodes with a web page   copy them without details (cluster.heat), as all do before cluster version 6
+ *   other nodes with a web page   copy them without details (cluster.heat)
  *   the file LOAD                 has them from a clean stop to the next start: a checksum, and a message Heat */
 #pragma once
 

@@ -9,7 +9,6 @@
 #include "dispatcher/dispatcher.h"
 #include "hot.h"
 #include "parts.h"
-#include "pd/version.h"
 #include "tenants.h"
 
 _Static_assert((int)HOT_KEY_BYTES >= PD_PREFIX_MAX, "a cut key has the rights of the whole one");
@@ -218,8 +217,7 @@ void node_top_tick(struct node *n)
     tally_tick(&n->calls.by_user);
     if (!pd_is_leader(n->pd))
         value_put_nil(&n->parts->top.reports);
-    if (!config_is_gateway(&n->config) || request->done != NULL || n->state != NODE_SERVING ||
-        node_pd_client_version(n->pd_client) < PD_VERSION_TENANTS)
+    if (!config_is_gateway(&n->config) || request->done != NULL || n->state != NODE_SERVING)
         return;
     node_top_describe(n, /* with all rights */ NULL, &report);
     *request = (struct node_cluster_request){ .done = report_sent };

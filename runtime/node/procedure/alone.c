@@ -359,7 +359,7 @@ static void commit(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
     PbTxnRequest *m = a->commit.message;
-    bool may_take_parts = a->stage.limits.has_parts && c->id[0] != 0 && c->last.rc == ERR_OK &&
+    bool may_take_parts = c->id[0] != 0 && c->last.rc == ERR_OK &&
                           a->commit.ops.written.count > 0 && !c->last.is_read_only;
     struct bytes result = may_take_parts
                               ? buf_bytes(&c->last.result)
@@ -380,7 +380,6 @@ static void commit(struct procedure_alone *a)
         .origin = &a->origin,
         .since = c->since,
         .now = a->stage.limits.now,
-        .has_parts = a->stage.limits.has_parts,
         .shrinks = a->stage.limits.is_disk_full,
         .is_ordered = a->is_ordered,
         .patience = patience_of(a),
@@ -808,8 +807,7 @@ static void take_snapshot(struct region_apps_question *q)
 static bool has_tables(const struct procedure_call *c)
 {
     struct node_app app = { 0 };
-    return node_pd_client_version(c->owner->node->pd_client) >= PD_VERSION_APP_LIBRARY &&
-           !node_txn_is_redis(c->owner->txn, c->ns) &&
+    return !node_txn_is_redis(c->owner->txn, c->ns) &&
            node_apps_find(c->owner->apps, c->ns, &app, &(struct err){ 0 }) == ERR_OK &&
            script_app_files_have_tables(app.files);
 }

@@ -63,8 +63,9 @@ err_t node_apps_find(struct node_apps *apps, uint32_t ns, struct node_app *ret, 
     const struct node *n = apps->node;
     const struct entry *x = map_get_u64(&apps->by_namespace, ns);
     uint64_t now = env_now(n->env);
-    bool regions_can_judge = n->pd != NULL /* not bare.h */ &&
-                             node_pd_client_version(n->pd_client) >= PD_VERSION_REGION_APPS;
+    /* Until its first response, a new or migrated store may lack the list of revisions. */
+    bool regions_can_judge =
+        n->pd != NULL /* not bare.h */ && node_pd_client_version(n->pd_client) >= PD_VERSION_FLOOR;
     bool trusts_clock = n->config.region.lease_reads || !regions_can_judge;
     if (trusts_clock && x != NULL && x->app.files != NULL && now < x->valid_until) {
         *ret = x->app;
@@ -318,9 +319,6 @@ struct check {
     struct node_app_notes *notes;
     struct script_app_limits limits;
     struct err error;
-    uint32_t version;   /* of the cluster, which the app needs; 0: any */
-    struct err too_new; /* why */
-    struct pd *pd;
     void (*done)(void *user, err_t rc, const char *why);
     void *user;
 };
@@ -335,8 +333,6 @@ static void run_check(struct env_job *job)
         script_app_files_new(c->files, &files, &c->error) != ERR_OK ||
         script_app_check(files, &c->limits, &snapshot_file, &c->error) != ERR_OK)
         err_wrap(&c->error, ERR_INVALID_ARGUMENT, "the app does not load, so nothing was changed");
-    else
-        c->version = script_app_files_version(files, &c->too_new);
     if (snapshot_file != NULL)
         value_put_text(&c->notes->snapshot_file, snapshot_file);
     script_app_files_release(files);
@@ -345,8 +341,6 @@ static void run_check(struct env_job *job)
 static void check_ended(struct env_job *job)
 {
     struct check *c = container_of(job, struct check, job);
-    if (c->version != 0 && pd_check_version(c->pd, c->version, &c->error) == ERR_UPGRADE_REQUIRED)
-        err_wrap(&c->error, ERR_UPGRADE_REQUIRED, "%s", c->too_new.msg);
     c->done(c->user, c->error.code, c->error.msg);
     free(c);
 }
@@ -365,7 +359,6 @@ void node_apps_check(struct node_apps *apps, struct value *files,
                                      .memory_bytes = config->procedures.memory_bytes,
                                      .env = apps->node->env,
                                      .account = &apps->node->memory.procedures },
-                         .pd = apps->node->pd,
                          .done = done,
                          .user = user };
     if (work(apps, &apps->lane, "app-checks", &c->job, &c->error) != ERR_OK)

@@ -8,9 +8,8 @@
  *
  * 1. The store has a *lease*: a recent response has named the revision. The PD leader counts a store as down only after
  *    a longer silence. The time is long enough for an election in region 1, and for fetching the files.
- * 2. Without a lease, from cluster version 5 on: after the call has arrived, the leader of each region that it has
- *    touched has no newer revision. A call that touches none asks any region. With region.lease_reads = false, this is
- *    the only way.
+ * 2. Without a lease: after the call has arrived, the leader of each region that it has touched has no newer revision.
+ *    A call that touches none asks any region. With region.lease_reads = false, this is the only way.
  *
  * A push ends when all leases on older revisions have ended, and all regions have the new one. So no later call runs an
  * older one. docs/internals/decisions/0017-regions-vouch-for-revisions.md has the reasons. */

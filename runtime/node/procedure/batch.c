@@ -131,8 +131,7 @@ static bool record(struct procedure_batch *b, struct procedure_call *c)
     note_load(b, c, count);
     if (count == 0 && (c->id[0] == 0 || c->last.is_read_only))
         return true;
-    if (count > 0 && c->id[0] != 0 && step.result.len < c->last.result.len &&
-        b->stage.limits.has_parts) {
+    if (count > 0 && c->id[0] != 0 && step.result.len < c->last.result.len) {
         c->last.kind = PROCEDURE_LARGE;
         return true;
     }
@@ -161,8 +160,9 @@ static bool delete_ended(struct procedure_batch *b)
         bytes += ended[count].key.len + DELETE_BYTES;
         if (count > 0 && bytes > b->bytes_max)
             break;
-        ops[count] = (struct txn_op){ .key = ended[count].key, .write = TXN_WRITE_DELETE };
-        ops[count].check = b->stage.limits.has_parts ? TXN_CHECK_ENDED : 0;
+        ops[count] = (struct txn_op){ .key = ended[count].key,
+                                      .check = TXN_CHECK_ENDED,
+                                      .write = TXN_WRITE_DELETE };
     }
     txn_ops_sort(ops, count);
     bool fits = prepare(b, ops, count, BYTES(""));

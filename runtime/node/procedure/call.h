@@ -236,7 +236,6 @@ struct procedure_stage {
     uint64_t counted; /* for the draft */
     struct txn_draft_call limits;
     struct txn_keep keep;
-    bool records_duplicates; /* with their fields, which earlier nodes would show as text */
     struct script_app_room room;
     bool is_large; /* the room does not count */
     bool has_snapshot;

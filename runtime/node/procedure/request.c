@@ -10,7 +10,6 @@
 #include "base/duration.h"
 #include "base/msgpack.h"
 #include "base/must.h"
-#include "pd/version.h"
 #include "txn/read.h"
 
 #define CALL_NS (600 * SECOND) /* the longest that a node works on one request */
@@ -366,7 +365,6 @@ static void take_request(struct procedure_call *c, const PbCallRequest *q)
 void node_procedures_call(struct node_procedures *p, const struct node_call *call,
                           struct procedure_call **handle)
 {
-    struct node *n = p->node;
     struct procedure_call *c = *handle = procedure_call_new(p);
     struct err e;
     c->request = *call;
@@ -375,11 +373,7 @@ void node_procedures_call(struct node_procedures *p, const struct node_call *cal
         q->context = PB_NEW(&c->arena, Context);
     err_t rc = q != NULL ? check_request(call, q, &e) : e.code;
     if (rc == ERR_OK)
-        rc = node_pd_client_check_version(n->pd_client, PD_VERSION_PROCEDURES, "a procedure", &e);
-    if (rc == ERR_OK)
         rc = node_txn_check_namespace(p->txn, q->namespace_id, &c->retention_s, &e);
-    if (rc == ERR_OK && (q->trace || q->dry_run))
-        rc = node_pd_client_check_version(n->pd_client, PD_VERSION_TRACES, "a trace", &e);
     if (rc != ERR_OK) {
         node_call_fail(call, rc, e.msg, txn_backoff_ms(rc));
         procedure_call_free(c);

@@ -202,7 +202,7 @@ static err_t check_reservations(struct procedure_rows *rows, struct bytes key, s
 static err_t will_end(void *self, struct bytes key, uint64_t *version, struct err *e)
 {
     struct procedure_rows *rows = self;
-    if (rows->ended_bytes > TXN_OLD_KEY_BYTES_MAX) /* the call goes on in the next batch */
+    if (rows->ended_bytes > TXN_OVERDUE_BYTES_MAX) /* the call goes on in the next batch */
         return err_set(e, ERR_EPOCH_NOT_MATCH, "many values have to expire first");
     rows->ended_bytes += key.len;
     *version = *version > rows->now ? *version : rows->now;

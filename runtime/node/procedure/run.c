@@ -6,7 +6,6 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "cluster/write_stop.h"
-#include "pd/version.h"
 #include "storage/apps.h"
 
 enum { RETRY_DOUBLINGS = 8 }; /* of the pause after a timer has failed */
@@ -60,43 +59,35 @@ err_t procedure_stage_open(struct node_procedures *p, uint32_t ns, bool needs_ti
                              half_entry < TXN_DRAFT_BYTES_MAX ? half_entry : TXN_DRAFT_BYTES_MAX };
     struct txn_size max = { config->procedures.rows, config->procedures.writes,
                             config->procedures.memory_bytes / 2, config->procedures.write_bytes };
-    bool has_parts = txn_has_parts(p->txn), is_disk_full = region_stats(n->regions)->disk_full;
-    if (!has_parts) {
-        max.writes = max.writes < TXN_DRAFT_KEYS_MAX ? max.writes : TXN_DRAFT_KEYS_MAX;
-        max.write_bytes = room.write_bytes;
-    }
     script_app_files_retain(app.files);
-    *ret = (struct procedure_stage){ .env = n->env,
-                                     .app = app,
-                                     .account = &n->memory.procedures,
-                                     .is_redis = is_redis,
-                                     .libraries = { { read_libraries }, n->store, .ns = ns },
-                                     .lacks_time = lacks_time,
-                                     .limits = { .now = lacks_time ? region_hlc(n->regions) : now,
-                                                 .still_at = node_txn_still_at(p->txn, ns),
-                                                 .store = n->node_id,
-                                                 .ahead_ms = txn_ahead_ms(p->txn),
-                                                 .max = max,
-                                                 .room = room,
-                                                 .value_bytes_max = half_entry,
-                                                 .block_rows = limits->call.block_rows,
-                                                 .is_disk_full = is_disk_full,
-                                                 .has_parts = has_parts },
-                                     .keep = txn_reply_keep(p->txn),
-                                     .room = { limits->call.small_instructions, SMALL_CPU_NS,
-                                               SMALL_MEMORY_BYTES, limits->call.assured_bytes },
-                                     .seed = env_random_u64(n->env) };
+    *ret =
+        (struct procedure_stage){ .env = n->env,
+                                  .app = app,
+                                  .account = &n->memory.procedures,
+                                  .is_redis = is_redis,
+                                  .libraries = { { read_libraries }, n->store, .ns = ns },
+                                  .lacks_time = lacks_time,
+                                  .limits = { .now = lacks_time ? region_hlc(n->regions) : now,
+                                              .still_at = node_txn_still_at(p->txn, ns),
+                                              .store = n->node_id,
+                                              .ahead_ms = txn_ahead_ms(p->txn),
+                                              .max = max,
+                                              .room = room,
+                                              .value_bytes_max = half_entry,
+                                              .block_rows = limits->call.block_rows,
+                                              .is_disk_full = region_stats(n->regions)->disk_full },
+                                  .keep = txn_reply_keep(p->txn),
+                                  .room = { limits->call.small_instructions, SMALL_CPU_NS,
+                                            SMALL_MEMORY_BYTES, limits->call.assured_bytes },
+                                  .seed = env_random_u64(n->env) };
     ret->limits.keeps_history = node_txn_history_s(p->txn, ns) != 0;
-    ret->revision =
-        (struct script_app_revision){ load_u64(n->cluster_id), app.since, .number = app.revision,
-                                      .ns = ns,
-                                      .cluster_version = node_pd_client_version(n->pd_client) };
+    ret->revision = (struct script_app_revision){ load_u64(n->cluster_id), app.since,
+                                                  .number = app.revision, .ns = ns };
     ret->are_timers_paused =
         pd_paused_in_effect(&node_pd_client_metadata(n->pd_client)->paused, ns).is_paused;
     ret->limits.is_disk_full |= quota_of(region_quotas(n->regions), ns)->is_full;
     ret->are_writes_stopped = node_write_stop_stamp(n) != 0;
     ret->limits.is_disk_full |= ret->are_writes_stopped; /* so reads of Redis write nothing */
-    ret->records_duplicates = node_pd_client_version(n->pd_client) >= PD_VERSION_DUPLICATES;
     if (rc != ERR_OK)
         ret->no_files = *e;
     const char *classes = node_pd_client_metadata(n->pd_client)->redis.event_classes;
@@ -163,8 +154,6 @@ struct bytes procedure_recorded_result(const struct procedure_stage *stage,
 {
     struct txn_keep keep = writes ? stage->keep : (struct txn_keep){ 0 };
     struct bytes result = buf_bytes(&c->last.result);
-    if (!stage->records_duplicates)
-        script_app_take_duplicate(c->last.rc, &result);
     bool fits = result.len <= txn_reply_step_max(c->owner->txn, keep);
     return c->id[0] != 0 && fits ? result : BYTES("");
 }

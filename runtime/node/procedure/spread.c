@@ -6,7 +6,6 @@
 #include "indexes.h"
 #include "pd/revisions.h"
 #include "pd/tenant_indexes.h"
-#include "pd/version.h"
 #include "region_apps.h"
 #include "settle.h"
 
@@ -168,7 +167,7 @@ void node_spread_update(struct node_spread *s, struct node_apps *apps)
 {
     struct node *n = s->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    bool spreads = pd_version(n->pd) >= PD_VERSION_REGION_APPS; /* only on the PD leader */
+    bool spreads = pd_is_leader(n->pd);
     map_for_each(entry, &s->jobs)
         ((struct job *)entry->value)->since = 0;
     for (const struct pd_app *app = m->apps; spreads && app < m->apps + m->app_count; app++) {
@@ -204,7 +203,7 @@ void node_spread_describe(const struct node_spread *s, uint32_t ns, struct value
     const struct value *revisions = value_get(history, "revisions");
     const struct job *j = map_get_u64(&s->jobs, ns);
     uint64_t everywhere = 0;
-    if (pd_version(s->node->pd) < PD_VERSION_REGION_APPS)
+    if (!pd_is_leader(s->node->pd))
         return;
     for (size_t i = 0; i < revisions->count && everywhere == 0; i++) /* the newest is first */
         if (value_get_bool(&revisions->items[i], "is_spread", false))

@@ -18,6 +18,6 @@ void node_spread_update(struct node_spread *s, struct node_apps *apps);
 void node_spread_stop(struct node_spread *s); /* before node_txn_stop() */
 void node_spread_free(struct node_spread *s); /* after it */
 
-/* Completes the result of app.history, from cluster version 5 on. Adds `regions`, and lets no store count as
+/* Completes the result of app.history. Adds `regions`, and lets no store count as
  * having a revision that a region may lack: programs of earlier releases wait only for the stores. */
 void node_spread_describe(const struct node_spread *s, uint32_t ns, struct value *history);

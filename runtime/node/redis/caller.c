@@ -6,7 +6,6 @@
 #include "fields/txnpb.h"
 #include "group.h"
 #include "node_int.h"
-#include "pd/version.h"
 #include "procedure/procedures.h"
 #include "script/app.h"
 
@@ -174,9 +173,8 @@ void redis_call_start_at(struct redis_caller *caller, struct redis_call *c, uint
     pb_append_bytes(&s->body, PB_CALL_REQUEST_PROCEDURE, BYTES(SCRIPT_APP_REDIS));
     pb_append_bytes(&s->body, PB_CALL_REQUEST_USER, BYTES(c->user));
     uint64_t room = n->memory.redis.limit / 4; /* as for a command */
-    if (node_pd_client_version(n->pd_client) >= PD_VERSION_DOWNLOADS)
-        pb_append_u64(&s->body, PB_CALL_REQUEST_RESULT_MAX,
-                      room < TXN_REPLY_MAX ? room : TXN_REPLY_MAX);
+    pb_append_u64(&s->body, PB_CALL_REQUEST_RESULT_MAX,
+                  room < TXN_REPLY_MAX ? room : TXN_REPLY_MAX);
     c->caller = caller;
     c->fresh_len = s->body.len;
     c->pause_ns = s->store = c->renewals = 0;

@@ -10,7 +10,6 @@
 #include <assert.h>
 
 #include "base/msgpack.h"
-#include "pd/version.h"
 #include "procedure/region_apps.h"
 #include "storage/apps.h"
 
@@ -41,7 +40,6 @@ static void read_row(struct redis_spread *s, uint64_t stale_ms)
     struct storage_namespace ns;
     /* redis_find_database() would remember that there is no such namespace, also for the next command. */
     if (r->state >= REDIS_STOPPED ||
-        node_pd_client_version(r->node->pd_client) < PD_VERSION_REGION_APPS ||
         !node_pd_client_namespace_by_name(r->node->pd_client, r->databases[s - r->spreads].name,
                                           &ns) ||
         !ns.mode.is_redis) {

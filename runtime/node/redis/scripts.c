@@ -9,7 +9,6 @@
 
 #include <ctype.h>
 
-#include "pd/version.h"
 #include "script/app.h"
 
 enum { NAME_BYTES = SCRIPT_APP_SHA1_ROOM - 1, CLAIM_BYTES = 384 /* with entries of maps */ };
@@ -110,8 +109,7 @@ void redis_script_add(struct redis_conn *c, struct bytes source, bool is_loaded)
 
 bool redis_sends_sources(const struct redis_conn *c)
 {
-    return c->progress.needs_sources ||
-           node_pd_client_version(c->owner->node->pd_client) < PD_VERSION_LARGE_CALLS;
+    return c->progress.needs_sources;
 }
 
 bool redis_script_put(struct redis_conn *c, struct bytes sha1, uint64_t mark, struct buf *out)

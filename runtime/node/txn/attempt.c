@@ -79,10 +79,9 @@ static void enter(struct attempt *a, unsigned stage)
     a->stage = stage;
 }
 
-/* True if the attempt is of a call, and may use what cluster version 5 has brought. */
-static bool has_parts(const struct attempt *a)
+static bool is_of_call(const struct attempt *a)
 {
-    return a->commit->procedure != NULL && a->commit->procedure->has_parts;
+    return a->commit->procedure != NULL;
 }
 
 static struct attempt *attempt_of(struct txn_send *s)
@@ -178,7 +177,7 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
     };
     if (kind == TXN_COMMIT || kind == TXN_LOCK) {
         uint64_t still_at = node_txn_still_at(c->txn, a->send.ns);
-        a->send.step.version = still_at == 0 && has_parts(a) ? c->procedure->now : still_at;
+        a->send.step.version = still_at == 0 && is_of_call(a) ? c->procedure->now : still_at;
     }
     return &a->send;
 }
@@ -334,7 +333,7 @@ static void validate_range(struct attempt *a, uint32_t index)
                                      .stamp_of_read = asked->version == TXN_STAMP_OF_READ,
                                      .attempt = a->lock.attempt,
                                      .committed = a->reach,
-                                     .keeps_overdue = has_parts(a),
+                                     .keeps_overdue = is_of_call(a),
                                      .deadline = a->deadline,
                                      .origin = a->commit->call.request,
                                      .done = range_validated },
@@ -388,7 +387,7 @@ static void validate_keys(struct attempt *a)
 {
     const struct txn_commit *c = a->commit;
     /* Further parts go through the log, so that a leader's loop serves others between them. */
-    bool may_read = has_parts(a) && a->checked == NULL && a->committed == 0 && a->reach == 0;
+    bool may_read = is_of_call(a) && a->checked == NULL && a->committed == 0 && a->reach == 0;
     if (c->procedure != NULL && c->procedure->draft != NULL)
         txn_draft_next_checks(c->procedure->draft, &a->checked, c->txn->limits->part.ops,
                               &a->unwritten);
@@ -571,12 +570,11 @@ static void pinned(struct txn_send *s, err_t rc)
         txn_put_key(&a->keys, op->key);
         has_entries |= txn_is_entry(op->key) && !bytes_equal(op->key, a->lock.primary);
     }
-    if (has_parts(a) && txn_part_count(t, written->ops, written->count) < written->count)
+    if (is_of_call(a) && txn_part_count(t, written->ops, written->count) < written->count)
         a->commit->primary_ops = move_primary_first(written->ops, written->count, a->lock.primary);
-    if ((has_parts(a) && a->keys.len > t->limits->part.listed_bytes) ||
-        (has_entries && txn_has_parts(t)))
+    if ((is_of_call(a) && a->keys.len > t->limits->part.listed_bytes) || has_entries)
         list_ranges(a);
-    if (has_parts(a) && a->keys.len > 0)
+    if (is_of_call(a) && a->keys.len > 0)
         env_timer_start(a->env, &a->extension, t->limits->lock_ms * MS / 4);
     enter(a, LOCKING_PRIMARY);
     if (a->commit->primary_ops > 0)

@@ -5,7 +5,6 @@
 #include "base/container.h"
 #include "base/keys.h"
 #include "base/must.h"
-#include "pd/version.h"
 #include "queues.h"
 #include "read.h"
 #include "reserve.h"
@@ -311,22 +310,6 @@ static void extend_ttls(struct txn_commit *c)
             op->ttl_ms += ahead_ms;
 }
 
-/* A request that is too large for the cluster's version gets the same code as from a node of that version. */
-static err_t check_version(struct txn_commit *c, struct err *e)
-{
-    const struct node_pd_client *pd = c->txn->node->pd_client;
-    struct txn_request *r = &c->request;
-    struct err excess;
-    if (node_pd_client_version(pd) >= PD_VERSION_PROCEDURES)
-        return ERR_OK;
-    if (!txn_request_exceeds_old_limits(r, &excess))
-        return r->feature != NULL
-                   ? node_pd_client_check_version(pd, PD_VERSION_PROCEDURES, r->feature, e)
-                   : ERR_OK;
-    err_t rc = node_pd_client_check_version(pd, PD_VERSION_PROCEDURES, "larger transactions", e);
-    return rc == ERR_UPGRADE_REQUIRED ? err_wrap(e, ERR_TOO_LARGE, "%s", excess.msg) : rc;
-}
-
 void txn_handle_commit(void *self, const struct node_call *call)
 {
     struct txn_commit *c = must_calloc(1, sizeof *c);
@@ -342,8 +325,6 @@ void txn_handle_commit(void *self, const struct node_call *call)
         rc = node_txn_check_namespace(c->txn, r->message->namespace_id, &c->retention_s, &e);
     if (rc == ERR_OK && r->message->n_writes > 0)
         rc = txn_check_writable(c->txn, r->message->namespace_id, &e);
-    if (rc == ERR_OK)
-        rc = check_version(c, &e);
     if (rc == ERR_OK) {
         c->newest = r->message->context->hlc;
         if (r->has_ttl)

@@ -21,7 +21,6 @@ struct txn_call {
     const struct net_request *origin; /* its deadline, trace and zone count */
     uint64_t since;                   /* as below */
     uint64_t now;                     /* its time */
-    bool has_parts;                   /* as in struct txn_draft_call */
     bool shrinks;                     /* its run has checked that, so a full disk accepts it */
     bool is_ordered; /* it must see the batches of its region that have an earlier time */
     /* After this many pauses a lock is a conflict too, because its holder probably changes what was read. */

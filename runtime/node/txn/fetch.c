@@ -222,7 +222,7 @@ void txn_fetch(struct node_txn *t, struct txn_fetch *f)
                                             .decode_response = decode_response,
                                             .gives_up = fan_out_has_tried_enough,
                                             .ended = ended };
-    f->keeps_overdue = txn_has_parts(t);
+    f->keeps_overdue = true;
     f->fan = (struct fan_out){ .ops = &ops, .ns = f->ns, .count = 1 };
     f->fan.deadline = f->origin != NULL ? f->origin->deadline : 0;
     txn_fan_out(t, &f->fan, f->origin);

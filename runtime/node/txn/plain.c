@@ -5,7 +5,6 @@
 
 #include "base/container.h"
 #include "base/must.h"
-#include "pd/version.h"
 #include "queues.h"
 #include "reserve.h"
 #include "stuck.h"
@@ -128,10 +127,7 @@ void node_txn_write(void *self, struct region_write *w)
                                        .zone = w->zone,
                                        .done = written };
     struct err *e = &p->region.error;
-    /* A batch that meets a lock is repeated, so apply must see it as one request. */
-    err_t rc = w->count == 1 ? ERR_OK
-                             : node_pd_client_check_version(p->txn->node->pd_client,
-                                                            PD_VERSION_REQUESTS, "a batch", e);
+    err_t rc = ERR_OK;
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++) {
         commands[i] = w->commands[i];
         if (commands[i].kind == COMMAND_RAW_PUT || commands[i].kind == COMMAND_CAS)

@@ -175,7 +175,7 @@ static err_t take_row(void *user, struct bytes key, uint64_t version, struct byt
     }
     if (r->overdue > 0) /* only collects more of them */
         return r->overdue < r->txn->limits->read.overdue &&
-                       r->overdue_keys.len < TXN_OLD_KEY_BYTES_MAX
+                       r->overdue_keys.len < TXN_OVERDUE_BYTES_MAX
                    ? ERR_OK
                    : cut(r);
     if (is_locked) {

@@ -15,8 +15,6 @@ struct parts {
 
 struct txn_keep txn_reply_keep(const struct node_txn *t)
 {
-    if (!txn_has_parts(t))
-        return (struct txn_keep){ 0 };
     return (struct txn_keep){ t->limits->reply.keep_s, t->limits->reply.room_kib, 0 };
 }
 
@@ -73,7 +71,7 @@ void txn_reply_send(struct node_txn *t, struct txn_send *s)
     assert(reply.len <= TXN_REPLY_MAX);
     s->step.result = BYTES("");
     /* The time of the first part must not end before the last one is stored: a second more for each MiB. */
-    if (reply.len > TXN_OLD_REPLY_MAX)
+    if (reply.len > TXN_WHOLE_REPLY_MAX)
         s->step.keep.seconds += (uint32_t)(reply.len >> 20);
     s->step.keep.reply_bytes = (uint32_t)reply.len;
     struct parts *p = must_malloc(sizeof *p);

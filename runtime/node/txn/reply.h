@@ -10,7 +10,7 @@
 #define TXN_NO_ROOM_FOR_REPLY                                                                      \
     "the region keeps too many replies that their clients have not acknowledged: nothing was done; try again soon"
 
-/* Returns the `keep` for a step with a result; {0} before cluster version 5. */
+/* Returns the `keep` for a step with a result. */
 struct txn_keep txn_reply_keep(const struct node_txn *t);
 /* Returns how many bytes the `result` of a step with this `keep` may have. */
 size_t txn_reply_step_max(const struct node_txn *t, struct txn_keep keep);

@@ -47,8 +47,6 @@ static err_t add_check(struct txn_request *r, uint32_t index, struct err *e)
                    ? invalid(e, "a range ends before it starts: swap the keys")
                    : ERR_OK;
     }
-    if (c->kind == TXN_CHECK_EXPIRY)
-        r->feature = "reading a time to live in a transaction";
     /* Decided here and not in apply, where replicas of earlier releases would get another result. */
     bool means_absent = c->kind == TXN_CHECK_VERSION && c->version == 0;
     struct txn_op *op = &r->ops[r->count++];
@@ -102,8 +100,6 @@ static err_t add_write(struct txn_request *r, uint32_t index, struct err *e)
         return ERR_TOO_LARGE;
     r->has_add = r->has_add || w->kind == TXN_WRITE_ADD;
     r->has_ttl = r->has_ttl || w->ttl_ms != 0;
-    if (w->kind == TXN_WRITE_EXPIRE || w->keep_expiry)
-        r->feature = "keeping or changing a key's expiry";
     r->ops[r->count++] = (struct txn_op){ .key = from_pb(w->key),
                                           .index = index,
                                           .write = w->kind,
@@ -156,7 +152,6 @@ static err_t order_keys(struct txn_request *r, struct err *e)
     }
     if (bytes == 0)
         r->primary = from_pb(r->message->checks[0]->key);
-    r->key_bytes = bytes;
     return exceeds(r, "txn_key_bytes_max", "bytes in the written keys and the largest value",
                    bytes + r->message->n_writes * TXN_KEY_OVERHEAD + largest, TXN_KEY_BYTES_MAX, e)
                ? ERR_TOO_LARGE
@@ -165,7 +160,7 @@ static err_t order_keys(struct txn_request *r, struct err *e)
 
 err_t txn_request_decode(struct bytes in, struct arena *arena, struct txn_request *r, struct err *e)
 {
-    *r = (struct txn_request){ .bytes = in.len };
+    *r = (struct txn_request){ 0 };
     if (exceeds(r, "txn_bytes_max", "bytes in a transaction", in.len, TXN_BYTES_MAX, e))
         return ERR_TOO_LARGE;
     PbTxnRequest *q = PB_DECODE_REQUEST(TxnRequest, in, arena, e);
@@ -198,16 +193,4 @@ err_t txn_request_decode(struct bytes in, struct arena *arena, struct txn_reques
     for (uint32_t i = 0; i < q->n_checks && rc == ERR_OK; i++)
         rc = add_check(r, i, e);
     return rc == ERR_OK ? order_keys(r, e) : rc;
-}
-
-bool txn_request_exceeds_old_limits(struct txn_request *r, struct err *e)
-{
-    const PbTxnRequest *q = r->message;
-    return exceeds(r, "txn_bytes_max", "bytes in a transaction", r->bytes, TXN_OLD_BYTES_MAX, e) ||
-           exceeds(r, "txn_checks_max", "checks in a transaction", q->n_checks, TXN_OLD_COUNT_MAX,
-                   e) ||
-           exceeds(r, "txn_writes_max", "writes in a transaction", q->n_writes, TXN_OLD_COUNT_MAX,
-                   e) ||
-           exceeds(r, "txn_key_bytes_max", "bytes in the written keys", r->key_bytes,
-                   TXN_OLD_KEY_BYTES_MAX, e);
 }

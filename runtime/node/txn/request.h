@@ -10,7 +10,8 @@
  * for repeats, which a node of another release may get. */
 static inline uint32_t txn_lease_index(const PbTxnRequest *q)
 {
-    return q->n_checks > TXN_OLD_COUNT_MAX ? (uint32_t)q->n_checks : TXN_OLD_COUNT_MAX;
+    enum { LOWEST = 1024 };
+    return q->n_checks > LOWEST ? (uint32_t)q->n_checks : LOWEST;
 }
 
 struct txn_request {
@@ -21,8 +22,6 @@ struct txn_request {
     uint32_t count;
     struct bytes primary; /* the lowest written key; without writes, the key of the first check */
     bool has_ranges, has_add, has_ttl;
-    size_t bytes, key_bytes; /* of the message, and of its written keys */
-    const char *feature;     /* one that it uses, and that needs cluster version 4; NULL: none */
     struct {
         const char *name; /* NULL: none */
         uint64_t max, have;
@@ -32,5 +31,3 @@ struct txn_request {
 /* The result lives in the arena. ERR_INVALID_ARGUMENT; ERR_TOO_LARGE. */
 MUST_USE err_t txn_request_decode(struct bytes in, struct arena *arena, struct txn_request *ret,
                                   struct err *e);
-/* Returns true, and sets ERR_TOO_LARGE, if a node could not apply the request before cluster version 4. */
-bool txn_request_exceeds_old_limits(struct txn_request *r, struct err *e);

@@ -81,14 +81,13 @@ bool txn_key_is_reserved(const struct list *reservations, uint32_t ns, struct by
     return false;
 }
 
-/* Before cluster version 5 a call's own fetches sweep. */
 bool txn_is_reserved(struct node_txn *t, const struct command *command, uint64_t since)
 {
     struct txn_step step;
     struct txn_op op;
     if (list_empty(&t->reservations) || !txn_step_decode(command->value, &step))
         return false;
-    bool sweeps = step.kind == TXN_SWEEP && txn_has_parts(t);
+    bool sweeps = step.kind == TXN_SWEEP;
     txn_release_expired(t);
     while ((step.kind <= TXN_LOCK || sweeps) && txn_take_op(&step.ops, &op))
         if ((op.write != 0 || op.check == TXN_CHECK_ENDED || sweeps) &&

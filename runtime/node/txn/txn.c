@@ -9,7 +9,6 @@
 #include "base/restore_mark.h"
 #include "cluster/standby.h"
 #include "fan_out.h"
-#include "pd/version.h"
 #include "queues.h"
 #include "reserve.h"
 
@@ -89,11 +88,6 @@ err_t txn_check_leases(const struct node_txn *t, const struct command *command, 
                 "done; let keys share a lease, or give them a time to live",
                 t->limits->store_leases);
     return ERR_OK;
-}
-
-bool txn_has_parts(const struct node_txn *t)
-{
-    return node_pd_client_version(t->node->pd_client) >= PD_VERSION_LARGE_CALLS;
 }
 
 /* ---- Time --------------------------------------------------------------------------------- */

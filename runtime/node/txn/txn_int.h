@@ -56,9 +56,6 @@ MUST_USE err_t txn_check_key(const struct node_txn *t, uint32_t ns, struct bytes
 MUST_USE err_t txn_check_leases(const struct node_txn *t, const struct command *command,
                                 struct err *e);
 
-/* True if calls may commit in parts, and decide themselves what has expired: the cluster has version 5. */
-bool txn_has_parts(const struct node_txn *t);
-
 /* A check fails once its stamp is older than the retention, so a read should leave it nine tenths of that time. True if
  * this read stamp does not. */
 bool txn_stamp_is_old(const struct node_txn *t, uint64_t stamp, uint32_t retention_s);

@@ -2,7 +2,6 @@
 
 #include "base/codec.h"
 #include "base/late_slots.h"
-#include "pd/version.h"
 #include "pd_int.h"
 
 enum { SLOT_PREFIX = 4 + SLOTS_NUMBER_SIZE }; /* bytes of a key's namespace and slot */
@@ -43,8 +42,6 @@ static void align_to_late_slot(const struct storage_namespace *ns, struct bytes 
 static bool align_in_bucket(struct pd *pd, const struct storage_namespace *ns,
                             struct bytes region_start, struct buf *key)
 {
-    if (pd_version_with_gateways(pd) < PD_VERSION_DIVIDED_BUCKETS)
-        return false;
     if (ns->mode.kind == MODE_HASH)
         return ns->function.len == 0 || has_split_rule(pd->rules.table, buf_bytes(key));
     if (late_slots_bits(&ns->mode) == 0)

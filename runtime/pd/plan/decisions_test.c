@@ -1,14 +1,10 @@
 /* The list of decisions and its rows: what the next PD leader has, and what a policy in a loop can do to them. */
 #include "testing/fixture_change.inc"
 
-#include "pd/version.h"
-
-static struct fixture *start_with_a_split(uint32_t version)
+static struct fixture *start_with_a_split(void)
 {
     struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 4);
-    f->version = f->min_version = version;
     fixture_run(f, 3 * SECOND);
-    CHECK_EQ(pd_version(f->pd), version);
     split(f, FIRST_REGION, "0000m");
     return f;
 }
@@ -45,7 +41,7 @@ static void be_refused(struct fixture *f, uint64_t unknown_region)
 
 TEST(the_next_pd_leader_has_the_decisions_and_adds_the_result_of_a_move)
 {
-    struct fixture *f = start_with_a_split(PD_VERSION_DECISIONS);
+    struct fixture *f = start_with_a_split();
     propose_move(f, FIRST_REGION, /* from */ 2, /* to */ 4);
     sim_world_run_for(f->world, SECOND / 6);
     replace_pd_leader(f);
@@ -61,16 +57,9 @@ TEST(the_next_pd_leader_has_the_decisions_and_adds_the_result_of_a_move)
     fixture_free(f);
 }
 
-TEST(nothing_is_saved_before_the_upgrade_is_final)
-{
-    struct fixture *f = start_with_a_split(PD_VERSION_DECISIONS - 1);
-    CHECK_EQ(count_rows(f, PD_ROW_DECISION), 0);
-    fixture_free(f);
-}
-
 TEST(empty_plans_cause_no_writes_and_repeats_few)
 {
-    struct fixture *f = start_with_a_split(PD_VERSION_DECISIONS);
+    struct fixture *f = start_with_a_split();
     uint64_t before = saves(f);
     fixture_run(f, 100 * SECOND);
     CHECK_EQ(saves(f), before);
@@ -86,7 +75,7 @@ TEST(empty_plans_cause_no_writes_and_repeats_few)
 
 TEST(different_refusals_neither_push_out_decisions_nor_fill_region_1)
 {
-    struct fixture *f = start_with_a_split(PD_VERSION_DECISIONS);
+    struct fixture *f = start_with_a_split();
     struct mvcc_mem_stats stats;
     for (unsigned i = 0; i < 10000; i++) {
         be_refused(f, 9000 + i);
@@ -102,7 +91,7 @@ TEST(different_refusals_neither_push_out_decisions_nor_fill_region_1)
 
 TEST(the_oldest_decisions_go_with_their_rows)
 {
-    struct fixture *f = start_with_a_split(PD_VERSION_DECISIONS);
+    struct fixture *f = start_with_a_split();
     for (unsigned i = 0; i < PD_DECISIONS_KEPT + 10; i++) {
         const struct pd_region_view *r = &f->regions[1].view;
         struct pd_proposal p =

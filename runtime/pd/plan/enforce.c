@@ -132,9 +132,7 @@ static bool may_rollback_restore(const struct pd *pd, const struct pd_rules *tab
 static err_t check_replacement(struct pd *pd, const struct pd_rules *table, struct err *e)
 {
     uint64_t digest = pd_rules_digest(table);
-    err_t rc = pd_check_version(pd, PD_VERSION_RULES, e);
-    if (rc == ERR_OK && table != NULL)
-        rc = pd_check_version_of_rules(pd, table->version, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc != ERR_OK || digest == pd_rules_digest(pd->rules.table))
         return rc;
     if (!pd->rules.adopt && pd_revisions_was_rolled_back(pd) && !may_rollback_restore(pd, table))
@@ -225,7 +223,7 @@ bool pd_enforce_offer(struct pd *pd, struct bytes row)
 
 err_t pd_adopt_rules(struct pd *pd, struct err *e)
 {
-    err_t rc = pd_check_version(pd, PD_VERSION_RULES, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc == ERR_OK)
         rc = pd_revisions_check_confirmed(pd, e);
     pd->rules.adopt = rc == ERR_OK;

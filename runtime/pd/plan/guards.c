@@ -146,7 +146,7 @@ void pd_guards_obey(struct pd *pd, const struct value *verdict)
         value_set_number(&g->verdict, "splits", ration);
     if (memory != NULL && !value_equal(memory, &g->question.items[MEMORY])) {
         value_put_copy(&g->question.items[MEMORY], memory);
-        g->unsaved = pd->version.saved >= PD_VERSION_TRIALS;
+        g->unsaved = true;
         pd_schedule_save(pd);
     }
     struct bytes harm = value_get_bytes(verdict, "rollback", BYTES(""));

@@ -19,7 +19,7 @@ err_t pd_pause_set(struct pd *pd, uint64_t ms, bool repairs, struct bytes reason
                    struct err *e)
 {
     struct pd_pause pause = { .repairs = repairs, .unsaved = true };
-    err_t rc = pd_check_version(pd, PD_VERSION_PAUSE, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc != ERR_OK)
         return rc;
     if (ms > UINT64_C(86400000) * PD_PAUSE_DAYS_MAX)

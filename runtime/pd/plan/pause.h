@@ -22,8 +22,7 @@ struct pd_pause {
 };
 
 /* Begins a pause of `ms`, which replaces any other; 0 ends it. The change is durable after pd_wait().
- * ERR_INVALID_ARGUMENT: it is too long, or the reason is no short, printable text. Other errors: those of
- * pd_check_version(). */
+ * ERR_INVALID_ARGUMENT: it is too long, or the reason is no short, printable text. ERR_NOT_LEADER. */
 MUST_USE err_t pd_pause_set(struct pd *pd, uint64_t ms, bool repairs, struct bytes reason,
                             struct bytes by, struct err *e);
 /* Returns the time left; 0: there is no pause, or another store is the PD leader. */

@@ -141,8 +141,7 @@ static err_t check_aligned(struct pd *pd, const struct pd_proposal *p,
         return ERR_OK;
     bool has_right = find_right_neighbour(pd, &region, &right);
     pd_assume(&right, assumed);
-    rc = pd_check_merge(&region, has_right ? &right : NULL, e);
-    return rc == ERR_OK ? pd_check_version(pd, PD_VERSION_MERGE, e) : rc;
+    return pd_check_merge(&region, has_right ? &right : NULL, e);
 }
 
 /* Checks a proposal against the present state of the region and the rules, and begins it. */
@@ -202,20 +201,14 @@ struct bytes pd_find_cut(const struct pd *pd, uint64_t region)
 
 struct split_refusal {
     uint32_t ns;
-    bool is_upgraded;
     const char *why;
 };
 
 static void explain_refusal(void *user, const struct storage_namespace *ns)
 {
     struct split_refusal *r = user;
-    if (ns->id != r->ns)
-        return;
-    if (ns->mode.slots.bits > 0 || (r->is_upgraded && ns->mode.kind == MODE_ASSERTION))
+    if (ns->id == r->ns && (ns->mode.slots.bits > 0 || ns->mode.kind == MODE_ASSERTION))
         r->why = "a slot cannot be divided; choose a key in another slot";
-    else if (!r->is_upgraded)
-        r->why =
-            "a bucket cannot be divided before the upgrade is complete; upgrade all stores and gateways, and run flotilla cluster finalize";
 }
 
 /* Says why a region cannot be split at or near a key inside it. */
@@ -223,7 +216,6 @@ static err_t refuse_split(struct pd *pd, struct bytes key, struct err *e)
 {
     struct split_refusal r = {
         key.len >= 4 ? load_u32_be(key.data) : 0,
-        pd_version_with_gateways(pd) >= PD_VERSION_DIVIDED_BUCKETS,
         "a bucket with a shard function cannot be divided until a rule with split_key names its namespace; add one, or give the namespace slots with flotilla restore --buckets"
     };
     if (pd->system.each_namespace != NULL)

@@ -8,7 +8,6 @@
 #include "base/digest.h"
 #include "base/must.h"
 #include "pd/check_proposal.h"
-#include "pd/version.h"
 #include "region/meta.h"
 
 enum { GAP_KEYS_MAX = 100000 }; /* of all rules */
@@ -345,9 +344,7 @@ static bool read_tree(struct pd_rules *t)
 {
     const struct value *rules = value_get(t->tree, "rules");
     t->digest = value_get_u64(t->tree, "digest", 0);
-    uint64_t version = value_get_u64(t->tree, "version", PD_VERSION_RULES);
     size_t gap_keys_left = GAP_KEYS_MAX;
-    t->version = version < UINT32_MAX ? (uint32_t)version : UINT32_MAX;
     t->usable = value_get_bytes(t->tree, "usable", NONE);
     t->stores = value_get(t->tree, "stores");
     t->values = value_get(t->tree, "values"); /* an empty Lua table is a list */

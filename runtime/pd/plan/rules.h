@@ -7,8 +7,8 @@
  *
  * The row !pd|rules is a packed map (base/value.h): `digest`; `stores`, their ids in ascending order; `values`, for
  * each limited label its value on each store; and `rules`, in which a rule comes after those whose scopes contain its
- * scope. kv.TableRule in hard.lua lists the fields of a rule. A table that needs a later cluster version than
- * PD_VERSION_RULES has its `version`, and `usable`: a byte for each store, 0 if it drains or is lost. If stores share
+ * scope. kv.TableRule in hard.lua lists the fields of a rule. A table with fields that not all releases
+ * know has a `version`, and `usable`: a byte for each store, 0 if it drains or is lost. If stores share
  * machines (machines.h), `machines` has for each store the column of the first one on its machine, from 1.
  *
  * A scope is [from, to) without its `gaps`. These are pairs of keys in ascending order, each written as
@@ -21,7 +21,7 @@
  * 3. Minimums (`min_per`) are counts too. They apply if their sum is at most the region's voters, count only voters on
  *    usable and allowed stores, and ask for no more than there are such stores.
  * 4. An area is the stores with one value of a rule's `learner_label`. It gets at most `learners_each` of the learners
- *    that 'all' asks for. From cluster version 6 on, that may be a map from values to counts; other areas get none. */
+ *    that 'all' asks for. That may be a map from values to counts; other areas get none. */
 #pragma once
 
 #include "base/value.h"
@@ -85,7 +85,6 @@ struct pd_rules {
     uint64_t id;     /* hash of the row; not 0 */
     uint64_t digest; /* of the files and parameters from which it was made */
     struct value *tree;
-    uint32_t version;                               /* of the cluster, at least */
     const struct value *stores, *values, *machines; /* `machines` NULL: each store has its own */
     struct bytes usable;                            /* empty: all are */
     struct pd_rule *items;

@@ -48,13 +48,11 @@ err_t pd_archive_set(struct pd *pd, const struct pd_archive *report, struct err 
     bool has_id = a.id[0] != '\0';
     a.reported_ms = env_wall(pd->env) / MS;
     a.unsaved = true;
-    err_t rc = pd_check_version(pd, has_id ? PD_VERSION_REPOSITORIES : PD_VERSION_ARCHIVE, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc == ERR_OK && has_id)
         rc = set_repository(&pd->repositories, a, e);
     if (rc != ERR_OK)
         return rc;
-    if (pd_version(pd) < PD_VERSION_REPOSITORIES)
-        a.not_promotable[0] = '\0';
     if (!has_id && a.time_ms == 0 && pd->repositories.count > 0) {
         pd->repositories.count = 0;
         pd->repositories.unsaved = true;

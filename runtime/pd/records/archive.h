@@ -19,7 +19,6 @@ struct pd_archive {
     char problem[768]; /* why it does not advance; "": none is known */
     char state[2048];  /* for the next owner */
 
-    /* The others are zero before cluster version 7. */
     char id[17];           /* of the repository, however its path is spelled */
     uint64_t keep_after;   /* it needs the changes above this stamp; 0: it needs none */
     uint64_t stamp;        /* it can be restored up to this stamp; 0: it lacks a backup for that */
@@ -39,7 +38,7 @@ struct pd_repositories {
 /* All changes are durable after pd_wait(). If another store is the PD leader, there are no records. */
 struct pd;
 
-/* Saves a report. One with neither a time nor an id retires all repositories. Errors as in pd_check_version();
+/* Saves a report. One with neither a time nor an id retires all repositories. ERR_NOT_LEADER;
  * ERR_RESOURCE_EXHAUSTED: there are too many repositories. */
 MUST_USE err_t pd_archive_set(struct pd *pd, const struct pd_archive *report, struct err *e);
 /* Forgets the repositories with this name or id. ERR_NOT_FOUND: there is none. */

@@ -137,8 +137,7 @@ static err_t load_decision(struct pd *pd, uint64_t id, struct bytes value, struc
 static struct pd_decision *next_to_save(const struct pd *pd)
 {
     const struct pd_decisions *t = &pd->decisions;
-    if (pd->version.saved < PD_VERSION_DECISIONS ||
-        t->paid_at > env_now(pd->env) + BURST_BYTES * BYTE_NS)
+    if (t->paid_at > env_now(pd->env) + BURST_BYTES * BYTE_NS)
         return NULL;
     for (unsigned i = t->count; i-- > 0;)
         if (t->items[i]->unsaved && !pd_decisions_is_redundant(pd, t->items[i]))

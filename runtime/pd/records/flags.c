@@ -149,7 +149,7 @@ static err_t apply_change(const struct pd *pd, struct pd_flags *flags, struct by
 err_t pd_flags_set(struct pd *pd, uint64_t store, const struct value *changes, struct value *ret,
                    struct err *e)
 {
-    err_t rc = pd_check_version(pd, PD_VERSION_FLAGS, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc != ERR_OK)
         return rc;
     struct pd_store_status *s = pd_stores_find(&pd->stores, store);

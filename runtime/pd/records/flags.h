@@ -25,8 +25,8 @@ struct pd_flags {
 /* Applies `changes`, a map from names to values, to the flags of a store. An empty text removes a flag. Other flags
  * stay. The change is durable after pd_wait(), and policies see it only then. Sets `ret`, a map, to `flags` and
  * `maintenance_ms` as they will be. After an error nothing has changed. ERR_INVALID_ARGUMENT: a bad name or value, or
- * too many flags; ERR_NOT_FOUND; ERR_FAILED_PRECONDITION: the store is a gateway or was removed; and the errors of
- * pd_check_version(). */
+ * too many flags; ERR_NOT_FOUND; ERR_FAILED_PRECONDITION: the store is a gateway or was removed;
+ * ERR_NOT_LEADER. */
 MUST_USE err_t pd_flags_set(struct pd *pd, uint64_t store, const struct value *changes,
                             struct value *ret, struct err *e);
 

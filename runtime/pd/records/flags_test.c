@@ -136,14 +136,4 @@ TEST(pd_flags_refuse_a_change_as_a_whole)
     fixture_free(f);
 }
 
-TEST(pd_flags_wait_for_the_end_of_an_upgrade)
-{
-    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 3);
-    struct err e = { 0 };
-    f->min_version = 2;
-    fixture_run(f, 2 * SECOND);
-    CHECK_EQ(set(f, 2, "{\"weight\":2}", &e), ERR_UPGRADE_REQUIRED);
-    fixture_free(f);
-}
-
 TEST_MAIN()

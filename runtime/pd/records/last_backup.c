@@ -40,7 +40,7 @@ static PbLastBackup *to_message(const struct pd_last_backup *b, struct arena *ar
 
 err_t pd_last_backup_set(struct pd *pd, const struct pd_last_backup *backup, struct err *e)
 {
-    err_t rc = pd_check_version(pd, PD_VERSION_LAST_BACKUP, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc != ERR_OK)
         return rc;
     pd->backup = *backup;

@@ -15,7 +15,7 @@ struct pd_last_backup {
 };
 
 struct pd;
-/* Replaces the record. It is durable after pd_wait(). Errors as in pd_check_version(). */
+/* Replaces the record. It is durable after pd_wait(). ERR_NOT_LEADER. */
 MUST_USE err_t pd_last_backup_set(struct pd *pd, const struct pd_last_backup *backup,
                                   struct err *e);
 /* The record and its age are zero if another store is the PD leader. */

@@ -34,7 +34,7 @@ err_t pd_paused_set(struct pd *pd, struct storage *store, uint32_t ns, struct pd
     struct pd_paused *all = &pd->paused;
     struct buf entries = { 0 };
     uint8_t entry[ENTRY_BYTES];
-    err_t rc = pd_check_version(pd, PD_VERSION_PAUSED, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc == ERR_OK && ns != PD_PAUSED_WRITES)
         rc = pd_paused_check_writes(pd, e);
     if (rc != ERR_OK)
@@ -58,7 +58,7 @@ err_t pd_paused_set(struct pd *pd, struct storage *store, uint32_t ns, struct pd
 
 err_t pd_paused_stop_writes(struct pd *pd, struct storage *store, struct err *e)
 {
-    err_t rc = pd_check_version(pd, PD_VERSION_WRITE_STOP, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc != ERR_OK || pd_paused_get(pd, PD_PAUSED_WRITES).is_paused)
         return rc;
     if (pd_paused_get(pd, PD_PAUSED_STANDBY).is_paused)

@@ -39,7 +39,7 @@ struct pd_paused_state pd_paused_in_effect(const struct pd_paused *all, uint32_t
 
 struct pd;
 struct storage;
-/* These are for the PD leader. A change is durable after pd_wait(). Errors as in pd_check_version(). */
+/* These are for the PD leader. A change is durable after pd_wait(). ERR_NOT_LEADER. */
 struct pd_paused_state pd_paused_get(const struct pd *pd, uint32_t ns);
 /* Also forgets the namespaces that `store` knows to be dropped. */
 MUST_USE err_t pd_paused_set(struct pd *pd, struct storage *store, uint32_t ns,

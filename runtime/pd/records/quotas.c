@@ -77,7 +77,7 @@ static err_t replace(struct pd *pd, const struct value *table, const struct valu
         value_put_copy(value_set(&next, lists[i].name), rows[i]);
     err_t rc = check_lists(&next, e);
     if (rc == ERR_OK)
-        rc = pd_check_version(pd, PD_VERSION_TENANTS, e);
+        rc = pd_check_leader(pd, e);
     value_put_nil(rc == ERR_OK ? &pd->quotas.lists : &next);
     if (rc != ERR_OK)
         return rc;

@@ -25,8 +25,8 @@ const struct value *pd_quotas_rows(const struct value *map, const char *name);
 
 /* The rest is for the PD leader. */
 struct pd;
-/* Replaces the lists `namespaces` and `users` by those of `table`. ERR_INVALID_ARGUMENT, and errors as in
- * pd_check_version(). ERR_TOO_LARGE: the rows in force stay, and take only their `is_full` from `table`. */
+/* Replaces the lists `namespaces` and `users` by those of `table`. ERR_INVALID_ARGUMENT;
+ * ERR_NOT_LEADER. ERR_TOO_LARGE: the rows in force stay, and take only their `is_full` from `table`. */
 MUST_USE err_t pd_quotas_set(struct pd *pd, const struct value *table, struct err *e);
 /* Replaces the throttle of a namespace by `row`, which lifts it if its time is over. Durable after pd_wait(). Errors as
  * above. */

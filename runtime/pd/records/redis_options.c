@@ -35,7 +35,7 @@ const struct pd_record pd_redis_record = {
 err_t pd_set_event_classes(struct pd *pd, struct bytes classes, uint64_t *version, struct err *e)
 {
     struct pd_redis_options o = { .unsaved = true };
-    err_t rc = pd_check_version(pd, PD_VERSION_KEY_EVENTS, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc != ERR_OK)
         return rc;
     if (!pd_codec_text(to_pb(classes), o.event_classes, sizeof o.event_classes))

@@ -16,7 +16,7 @@ struct pd_redis_options {
 
 struct pd;
 /* `*version` gets that of the change, which is durable after pd_wait(). ERR_INVALID_ARGUMENT: the text is too long;
- * the errors of pd_check_version(). */
+ * ERR_NOT_LEADER. */
 MUST_USE err_t pd_set_event_classes(struct pd *pd, struct bytes classes, uint64_t *version,
                                     struct err *e);
 const char *pd_get_event_classes(const struct pd *pd); /* on the PD leader */

@@ -138,11 +138,6 @@ err_t pd_load_regions(struct pd *pd, raft_term term, struct err *e)
     return l->rc;
 }
 
-static void follow_version(struct pd *pd)
-{
-    pd->regions.saves_changes = pd->version.saved >= PD_VERSION_CHANGES;
-}
-
 static bool are_regions_unsaved(const struct pd *pd)
 {
     return pd->regions.unsaved > 0 || pd->regions.merged_count > 0;
@@ -163,13 +158,11 @@ static void save_regions(struct pd *pd, struct pd_rows *rows)
         if (cooldown_ms != 0)
             pb_append_fixed64(&value, PB_REGION_ROW_COOLDOWN_END_MS, now_ms + cooldown_ms);
         pb_append_u64(&value, PB_REGION_ROW_FORCED, r->forced);
-        if (pd->regions.saves_changes) {
-            bool is_as_read = r->row_leader != 0;
-            pb_append_fixed64(&value, PB_REGION_ROW_CHANGE, r->change);
-            pb_append_u64(&value, PB_REGION_ROW_LEADER_STORE,
-                          is_as_read ? r->row_leader : r->view.leader_store);
-            pb_append_u64(&value, PB_REGION_ROW_TERM, is_as_read ? r->row_term : r->term);
-        }
+        bool is_as_read = r->row_leader != 0;
+        pb_append_fixed64(&value, PB_REGION_ROW_CHANGE, r->change);
+        pb_append_u64(&value, PB_REGION_ROW_LEADER_STORE,
+                      is_as_read ? r->row_leader : r->view.leader_store);
+        pb_append_u64(&value, PB_REGION_ROW_TERM, is_as_read ? r->row_term : r->term);
         pd_rows_put(rows, PD_ROW_REGION, r->view.id, buf_bytes(&value));
     }
     buf_free(&value);
@@ -182,9 +175,7 @@ static void end_regions(struct pd *pd)
 
 const struct pd_record pd_region_record = {
     .row = PD_ROW_REGION,
-    .loaded = follow_version,
     .is_unsaved = are_regions_unsaved,
     .save = save_regions,
-    .saved = follow_version,
     .end = end_regions,
 };

@@ -147,7 +147,7 @@ err_t pd_check_replicas(struct pd *pd, uint32_t replicas, struct err *e)
     if (replicas > PD_REPLICAS_MAX)
         return err_set(e, ERR_INVALID_ARGUMENT, "a namespace must have 1 to %d replicas, not %u",
                        PD_REPLICAS_MAX, replicas);
-    return pd_check_version(pd, PD_VERSION_REPLICAS, e);
+    return pd_check_leader(pd, e);
 }
 
 err_t pd_set_replicas(struct pd *pd, uint32_t namespace_id, uint32_t replicas, struct err *e)

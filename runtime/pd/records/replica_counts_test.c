@@ -2,7 +2,6 @@
 #include "testing/fixture.inc"
 
 #include "pd/replica_counts.h"
-#include "pd/version.h"
 #include "pd_int.h"
 
 #define KEY(text)                                                                                  \
@@ -80,18 +79,6 @@ TEST(the_number_stays_when_the_pd_leader_changes)
     CHECK_OK(pd_set_replicas(r->pd, 9, 0, &e), e);
     fixture_run(r, 60 * SECOND);
     CHECK_EQ(voters(r), 3);
-    fixture_free(r);
-}
-
-TEST(the_number_is_refused_while_an_earlier_version_may_become_the_pd_leader)
-{
-    struct fixture *r = fixture_new(/* seed */ 6, /* stores */ 3);
-    struct err e = { 0 };
-    r->min_version = PD_VERSION_FIRST;
-    fixture_run(r, 2 * SECOND);
-    CHECK_EQ(pd_set_replicas(r->pd, /* namespace_id */ 9, 5, &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
-    CHECK_EQ(pd_get_replicas(r->pd, 9), 0);
     fixture_free(r);
 }
 

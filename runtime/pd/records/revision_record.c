@@ -434,11 +434,8 @@ static err_t receive_apps(struct pd_metadata *m, const struct bytes *items, size
     return ERR_OK;
 }
 
-/* Before regions have revisions, a store that starts must not rely on what it knew. */
 static void put_cached_apps(const struct pd_metadata *m, struct buf *out)
 {
-    if (m->version < PD_VERSION_REGION_APPS)
-        return;
     uint8_t *list = must_calloc(m->app_count + 1, APP_BYTES), *at = list;
     put_u64(&at, m->apps_stamp);
     for (size_t i = 0; i < m->app_count; i++)

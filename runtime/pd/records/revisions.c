@@ -163,8 +163,7 @@ static err_t check_size(const struct pd *pd, const struct value *draft, struct e
 
 static err_t check_base(struct pd *pd, uint32_t app, uint64_t base, struct err *e)
 {
-    err_t rc =
-        pd_check_version(pd, app != PD_POLICY ? PD_VERSION_PROCEDURES : PD_VERSION_REVISIONS, e);
+    err_t rc = pd_check_leader(pd, e);
     const struct pd_history *h = pd_history_of(pd, app);
     uint64_t newest = pd_revision_number(h->next != NULL ? h->next : pd_history_last(h));
     if (rc != ERR_OK)
@@ -215,15 +214,14 @@ static err_t restore(const struct pd *pd, struct value *draft, uint64_t number,
     return rc;
 }
 
-static err_t put_on_trial(struct pd *pd, struct value *draft, bool is_push, double ms,
-                          struct err *e)
+static err_t put_on_trial(struct value *draft, bool is_push, double ms, struct err *e)
 {
     if (!(ms >= 60000 && ms <= 7 * 86400000.0))
         return err_set(e, ERR_INVALID_ARGUMENT, "a trial lasts from 1m to 7d");
     if (is_push && value_get(draft, "files") == NULL)
         return err_set(e, ERR_INVALID_ARGUMENT, "a push with a trial needs files");
     value_set_number(draft, "trial_ms", ms);
-    return pd_check_version(pd, is_push ? PD_VERSION_TRIALS : PD_VERSION_SET_TRIALS, e);
+    return ERR_OK;
 }
 
 err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
@@ -258,7 +256,7 @@ err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
     }
     if (rc == ERR_OK && app == PD_POLICY && (is_push || is_set) &&
         value_get(arguments, "trial_ms") != NULL)
-        rc = put_on_trial(pd, draft, is_push, value_get_number(arguments, "trial_ms", 0), e);
+        rc = put_on_trial(draft, is_push, value_get_number(arguments, "trial_ms", 0), e);
     if (rc == ERR_OK)
         rc = check_size(pd, draft, e);
     if (rc == ERR_OK)

@@ -53,7 +53,7 @@ struct pd;
 
 /* Makes the next revision, which the caller frees. `action` and `arguments`: those of the request policy.ACTION or
  * app.ACTION (script/README.md). ERR_FAILED_PRECONDITION: `base` is not in force; ERR_NOT_FOUND, ERR_TOO_LARGE,
- * ERR_INVALID_ARGUMENT, and the errors of pd_check_version(). */
+ * ERR_INVALID_ARGUMENT, ERR_NOT_LEADER. */
 MUST_USE err_t pd_revisions_draft(struct pd *pd, uint32_t app, const char *action,
                                   const struct value *arguments, struct value **ret, struct err *e);
 /* Sets the policy that knows pd_view.trial. Without one, no change is tried, and no automatic rollback happens. */

@@ -2,7 +2,6 @@
 #include "testing/fixture.inc"
 
 #include "pd/revisions.h"
-#include "pd/version.h"
 #include "pd_int.h"
 
 /* Frees `arguments`. */
@@ -86,48 +85,6 @@ TEST(a_dropped_app_leaves_no_rows_and_takes_no_files_of_another)
     CHECK_EQ(value_get_u64(&kept, "files", 0), 1);
     CHECK(m->app_count == 1 && m->apps[0].ns == 2 && m->apps[0].revision == 4);
     value_put_nil(&kept);
-    fixture_free(f);
-}
-
-TEST(apps_are_refused_before_their_version)
-{
-    struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 3);
-    struct value *draft = NULL;
-    struct err e = { 0 };
-    f->min_version = PD_VERSION_PROCEDURES - 1;
-    fixture_run(f, 3 * SECOND);
-    CHECK_EQ(pd_revisions_draft(f->pd, 2, "push", NULL, &draft, &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
-    fixture_free(f);
-}
-
-TEST(trials_are_refused_before_their_version)
-{
-    struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 3);
-    struct value *arguments = value_new(VALUE_MAP), *draft = NULL;
-    struct err e = { 0 };
-    value_set_number(arguments, "files", 1);
-    value_set_number(arguments, "trial_ms", 60000);
-    f->min_version = PD_VERSION_TRIALS - 1;
-    fixture_run(f, 3 * SECOND);
-    CHECK_EQ(pd_revisions_draft(f->pd, PD_POLICY, "push", arguments, &draft, &e),
-             ERR_UPGRADE_REQUIRED);
-    value_free(arguments);
-    fixture_free(f);
-}
-
-TEST(trials_of_parameters_are_refused_before_their_version)
-{
-    struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 3);
-    struct value *arguments = value_new(VALUE_MAP), *draft = NULL;
-    struct err e = { 0 };
-    value_set_text(arguments, "name", "load.tolerance");
-    value_set_number(arguments, "trial_ms", 60000);
-    f->min_version = PD_VERSION_SET_TRIALS - 1;
-    fixture_run(f, 3 * SECOND);
-    CHECK_EQ(pd_revisions_draft(f->pd, PD_POLICY, "set", arguments, &draft, &e),
-             ERR_UPGRADE_REQUIRED);
-    value_free(arguments);
     fixture_free(f);
 }
 

@@ -139,7 +139,7 @@ err_t pd_revoke_all(struct pd *pd, const struct pd_revocation *items, size_t cou
     for (size_t i = 0; i < old->count; i++)
         new.items[new.count++] = old->items[i];
     normalize(&new);
-    err_t rc = pd_check_version(pd, PD_VERSION_REVOKED, e);
+    err_t rc = pd_check_leader(pd, e);
     if (rc == ERR_OK)
         rc = check_size(pd, &new, e);
     if (rc != ERR_OK || !changes) {

@@ -73,6 +73,8 @@ TEST(a_node_keeps_the_list_for_its_next_start)
     pd_metadata_put(&before, &file);
     CHECK_OK(pd_metadata_read(&after, buf_bytes(&file), &e), e);
     CHECK(after.revoked.version == 7 && after.revoked.count == 1);
+    buf_clear(&file);
+    pd_revoked_record.put_cached(&before, &file);
     /* The list is cut off at every length. It must be refused, unless the cut is before the first revocation: then it
      * may be read as an empty list. In `file`, 3 bytes of tag and length come before the list, whose first 9 bytes are
      * its version. */

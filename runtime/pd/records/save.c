@@ -244,8 +244,7 @@ static err_t add_catalog(struct pd *pd, struct pd_rows *rows, struct err *e)
         return ERR_OK;
     }
     pd_rows_add_borrowed(rows, plan->batch.mutations, plan->batch.count);
-    if (pd->version.saved >= PD_VERSION_CHANGES)
-        add_delta_row(&plan->delta, rows);
+    add_delta_row(&plan->delta, rows);
     return ERR_OK;
 }
 
@@ -337,7 +336,7 @@ static err_t make_batch(struct pd *pd, struct err *e)
         batch.mutations = rows.items;
         batch.count = rows.count;
         batch.commit_ts = batch.start_ts + 1;
-        batch.trims_early = pd->version.saved >= PD_VERSION_EARLY_TRIM;
+        batch.trims_early = true;
         buf_clear(&pd->save.bytes);
         rc = mvcc_batch_encode(&batch, &pd->save.bytes, e);
     }

@@ -164,24 +164,6 @@ err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e)
     return err_set(e, ERR_SERVER_IS_BUSY, "the version of the cluster is being saved");
 }
 
-err_t pd_check_version_of_rules(struct pd *pd, uint32_t version, struct err *e)
-{
-    const char *fields =
-        version == PD_VERSION_COUNTS ? "min_per, exclusive or except"
-        : version == PD_VERSION_COUNTS + 1
-            ? "max_replicas, lowest_latency, or max_leaders or learners with labels"
-        : version > PD_VERSION_COUNTS + 2
-            ? "intended, a pattern of namespaces, or any field of a quota"
-            : "repair_first, max_down_ms, max_keys, learners for named areas, leaders_per_min, "
-              "context.cluster, cpu_ms_per_s, a text like '64KiB', or the place of a pass";
-    err_t rc = version >= PD_VERSION_COUNTS ? pd_check_version(pd, version, e) : ERR_OK;
-    return rc == ERR_OK
-               ? rc
-               : err_wrap(e, rc, "%s has a field that needs cluster version %u, such as %s",
-                          version > PD_VERSION_COUNTS + 1 ? "the policy" : "a rule", version,
-                          fields);
-}
-
 bool pd_is_finalizing(const struct pd *pd)
 {
     bool has_begun = pd->version.required > pd->version.saved;

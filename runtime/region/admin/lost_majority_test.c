@@ -351,10 +351,10 @@ TEST(sole_replica_does_not_carry_out_its_own_removal)
     CHECK_OK(rc, e);
     raft_index last_before = info_of(survivor, REGION_SYSTEM).last;
     put_start(machine(c, 2), &late, "late", "v", 10 * SECOND);
-    for (int i = 0; i < 1000 && info_of(survivor, REGION_SYSTEM).last < last_before + 2; i++)
+    for (int i = 0; i < 1000 && info_of(survivor, REGION_SYSTEM).last < last_before + 3; i++)
         run_for(c, MS / 100);
-    /* the removal and the write have arrived */
-    CHECK_EQ(info_of(survivor, REGION_SYSTEM).last, last_before + 2);
+    /* the stamp before the removal, the removal and the write have arrived */
+    CHECK_EQ(info_of(survivor, REGION_SYSTEM).last, last_before + 3);
     lose_store(c, 2);
     lose_store(c, 3);
     run_for(c, 5 * SECOND);

@@ -63,17 +63,11 @@ static void comparison_ended(void *user)
 static void begin_comparison(struct region *r, uint64_t now)
 {
     struct region_store *rs = r->rs;
-    struct region_confirm_order order = {
-        .index = raft_last(r->raft), .asks_all = true, .decided = comparison_ended, .user = rs
-    };
-    if (rs->confirmations.are_allowed) {
-        order.id = env_random_u64(rs->env);
-    } else {
-        order.kind = REGION_ROWS_DIGEST;
-        order.id = region_confirm_digest_id(r->meta.id, order.index);
-        /* The request wakes hibernating followers, which then expect heartbeats. So the leader must wake too. */
-        region_wake(r);
-    }
+    struct region_confirm_order order = { .id = env_random_u64(rs->env),
+                                          .index = raft_last(r->raft),
+                                          .asks_all = true,
+                                          .decided = comparison_ended,
+                                          .user = rs };
     rs->comparison.region = r->meta.id;
     rs->comparison.began_ns = now;
     rs->comparison.running = region_confirm_begin(r, &order);

@@ -5,7 +5,6 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/codec.h"
 #include "base/container.h"
 #include "base/must.h"
 
@@ -39,32 +38,14 @@ struct region_confirmation {
 
 /* ---- Messages ----------------------------------------------------------------------------- */
 
-uint64_t region_confirm_digest_id(uint64_t region, raft_index index)
+void region_confirm_send(struct region_store *rs, uint64_t store, const struct region_message *m)
 {
-    uint8_t key[8];
-    store_u64(key, index);
-    return map_hash_bytes(bytes_from(key, sizeof key), region);
-}
-
-void region_confirm_send(struct region_store *rs, uint64_t store, enum region_rows_kind kind,
-                         const struct region_message *m)
-{
-    bool is_digest = m->raft.type == REGION_MSG_SUM && m->raft.hint == REGION_SUM_DONE;
     if (rs->closing)
         return;
-    if (store == rs->store_id) {
+    if (store == rs->store_id)
         region_confirm_receive(rs, store, m);
-    } else if (kind != REGION_ROWS_DIGEST) {
+    else
         region_send_to(rs, store, m);
-    } else if (m->raft.type == REGION_MSG_ASK || is_digest) { /* release 0.5 knows no more */
-        struct region_message old = *m;
-        old.part = (struct region_part){ .snapshot_id = m->raft.ctx };
-        old.raft = (struct raft_msg){ .type = REGION_MSG_MEMBER,
-                                      .from = m->raft.from,
-                                      .to = m->raft.to,
-                                      .index = m->raft.index };
-        region_send_to(rs, store, &old);
-    }
 }
 
 static void send_to(struct region_confirmation *c, const struct member *to, uint8_t type)
@@ -80,7 +61,7 @@ static void send_to(struct region_confirmation *c, const struct member *to, uint
                   .index = c->replica.index,
                   .hint = c->order.kind },
     };
-    region_confirm_send(c->rs, to->store, c->order.kind, &m);
+    region_confirm_send(c->rs, to->store, &m);
 }
 
 /* Sends KEEP or RELEASE. The store that makes a backup has its own rows elsewhere. */
@@ -119,19 +100,10 @@ static void take_sum(struct region_store *rs, uint64_t store, const struct regio
 
 void region_confirm_receive(struct region_store *rs, uint64_t store, const struct region_message *m)
 {
-    struct region_message known = *m;
-    if (m->raft.type == REGION_MSG_MEMBER) {
-        uint64_t digest = m->part.snapshot_id; /* 0: the message requests ours */
-        known.raft.type = digest == 0 ? REGION_MSG_ASK : REGION_MSG_SUM;
-        known.raft.hint = digest == 0 ? REGION_ROWS_DIGEST : REGION_SUM_DONE;
-        known.raft.ctx = digest;
-        known.part = (struct region_part){ .snapshot_id = region_confirm_digest_id(m->region_id,
-                                                                                   m->raft.index) };
-    }
-    if (known.raft.type == REGION_MSG_SUM)
-        take_sum(rs, store, &known);
+    if (m->raft.type == REGION_MSG_SUM)
+        take_sum(rs, store, m);
     else
-        region_kept_rows_receive(rs, store, &known);
+        region_kept_rows_receive(rs, store, m);
 }
 
 /* ---- The verdict -------------------------------------------------------------------------- */
@@ -226,8 +198,7 @@ static bool report_differences(struct region_confirmation *c)
     for (struct member *p = c->members; p < c->members + c->count; p++) {
         if (p->state != REGION_SUM_DONE || agree(p, t.first) || p->is_outvoted)
             continue;
-        /* before cluster version 6 nothing heals */
-        p->is_outvoted = t.has_majority && c->order.kind != REGION_ROWS_DIGEST;
+        p->is_outvoted = t.has_majority;
         logger_error(rs->log, "two replicas of a region have different rows",
                      logger_u64("region", c->replica.region), logger_u64("index", c->replica.index),
                      logger_u64("store", p->store), logger_u64("rows", p->sum.rows),
@@ -279,7 +250,7 @@ static void advance(struct env_timer *timer)
 
 bool region_confirm_is_possible(struct region *r, raft_id without)
 {
-    for (unsigned i = 0; i < r->meta.conf.n && r->rs->confirmations.are_allowed; i++)
+    for (unsigned i = 0; i < r->meta.conf.n; i++)
         if (r->meta.conf.id[i] != r->peer && r->meta.conf.id[i] != without &&
             store_answers(r->rs, r->meta.store[i]))
             return true;
@@ -323,7 +294,6 @@ struct region_confirmation *region_confirm_begin(struct region *r,
     assert(map_get_u64(&rs->confirmations.asking, order->id) == NULL);
     must(map_put_u64(&rs->confirmations.asking, order->id, c, NULL));
     send_to_keepers(c, REGION_MSG_KEEP);
-    /* A request for a digest is not preceded by KEEP, so it must leave before the next entry does. */
     while (order->asks_all && ask_next(c))
         region_confirm_ask(c);
     return c;
@@ -333,7 +303,7 @@ struct region_confirmation *region_confirm_backup(struct region_store *rs, uint6
                                                   void (*decided)(void *user), void *user)
 {
     struct region *r = region_find(rs, region);
-    if (!rs->confirmations.are_allowed || r == NULL || r->meta.conf.n == 1)
+    if (r == NULL || r->meta.conf.n == 1)
         return NULL;
     return region_confirm_begin(r, &(struct region_confirm_order){ .id = env_random_u64(rs->env),
                                                                    .kind = REGION_ROWS_BACKUP,
@@ -378,7 +348,7 @@ void region_confirm_end(struct region_confirmation *c)
     free(c);
 }
 
-/* Asks again, and gives up on replicas that make no progress. Release 0.5 reports none, and is asked once. */
+/* Asks again, and gives up on replicas that make no progress. */
 static void repeat_questions(struct region_confirmation *c)
 {
     unsigned silent_max = c->order.asks_all ? c->rs->config.limits.compare_timeout_s : SILENT_S;
@@ -388,7 +358,7 @@ static void repeat_questions(struct region_confirmation *c)
         p->slow_s++;
         if (++p->silent_s > silent_max || (p->silent_s > SLOW_S && !store_answers(c->rs, p->store)))
             p->state = REGION_SUM_NONE;
-        else if (c->order.kind != REGION_ROWS_DIGEST || p == c->members)
+        else
             send_to(c, p, REGION_MSG_ASK);
     }
     advance_soon(c);
@@ -418,9 +388,4 @@ void region_confirm_close(struct region_store *rs)
     assert(rs->confirmations.asking.count == 0);
     map_free(&rs->confirmations.asking);
     region_kept_rows_close(rs);
-}
-
-void region_store_confirm(struct region_store *rs, bool confirms)
-{
-    rs->confirmations.are_allowed = confirms;
 }

@@ -10,7 +10,7 @@
  *
  * The leader names the last index of its log. KEEP travels ahead of all later entries, so no replica has applied too
  * much, and nobody waits for a follower. The next replica is also asked if one cannot answer, or makes no progress.
- * These messages need cluster version 6. No function here calls back before it returns. */
+ * No function here calls back before it returns. */
 #pragma once
 
 #include "region/region.h"
@@ -27,12 +27,9 @@ enum region_verdict {
 
 struct region_confirmation;
 
-/* From now on replicas confirm each other's rows. Call it when the cluster has version 6. */
-void region_store_confirm(struct region_store *rs, bool confirms);
-
 /* Has the followers keep the rows that a backup reads. This store leads the region, and has applied its whole log.
  * `decided` is called when the verdict is no longer REGION_PENDING; it may end the confirmation. Returns NULL if the
- * region has no other replica, or the cluster's version is too low. */
+ * region has no other replica. */
 struct region_confirmation *region_confirm_backup(struct region_store *rs, uint64_t region,
                                                   void (*decided)(void *user), void *user);
 /* Has another replica begin to read its rows, unless one was asked before. */

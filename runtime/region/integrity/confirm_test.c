@@ -230,17 +230,15 @@ TEST(copy_waits_for_replicas_that_read_slowly)
 }
 
 /* Returns how long a copy takes between distant stores, while the region is written. It begins after `delay_ns`. */
-static uint64_t time_of_distant_copy(uint64_t round_trip_ns, uint64_t delay_ns, bool confirms)
+static uint64_t time_of_distant_copy(uint64_t round_trip_ns, uint64_t delay_ns)
 {
     struct cluster *c = filled_cluster(7551);
     struct machine *m = leader(c);
     static struct put puts[1000];
     run_for(c, delay_ns);
     c->in_order = true;
-    for (unsigned i = 0; i < c->count; i++) {
+    for (unsigned i = 0; i < c->count; i++)
         c->machines[i].distance_ns = round_trip_ns / 4;
-        region_store_confirm(c->machines[i].regions, confirms);
-    }
     add_learner(c);
     uint64_t began = env_now(m->env);
     for (unsigned i = 0; info_of(machine(c, NEW_STORE), 1).id == 0; i++) {
@@ -249,18 +247,17 @@ static uint64_t time_of_distant_copy(uint64_t round_trip_ns, uint64_t delay_ns, 
         run_for(c, 10 * MS);
     }
     uint64_t took = env_now(m->env) - began;
-    CHECK_EQ(stats_of(m)->snapshots_unconfirmed, !confirms);
+    CHECK_EQ(stats_of(m)->snapshots_unconfirmed, 0);
     cluster_free(c);
     return took;
 }
 
-TEST(copy_over_a_slow_link_takes_at_most_two_more_round_trips)
+TEST(copy_over_a_slow_link_takes_at_most_six_round_trips)
 {
     const uint64_t round_trip_ns = 200 * MS, step_ns = 20 * MS;
     for (uint64_t delay = 0; delay <= SECOND;
          delay += 100 * MS) /* at each tick of an election timeout */
-        CHECK(time_of_distant_copy(round_trip_ns, delay, true) <=
-              time_of_distant_copy(round_trip_ns, delay, false) + 2 * round_trip_ns + step_ns);
+        CHECK(time_of_distant_copy(round_trip_ns, delay) <= 6 * round_trip_ns + step_ns);
 }
 
 /* ---- Comparisons -------------------------------------------------------------------------- */
@@ -273,48 +270,21 @@ static void compare_for(struct cluster *c, uint64_t ns)
     run_for(c, ns);
 }
 
-TEST(comparison_outvotes_any_replica_but_only_since_version_6)
+TEST(comparison_outvotes_any_replica)
 {
-    for (uint64_t seed = 0; seed < 6; seed++) {
+    for (uint64_t seed = 0; seed < 3; seed++) {
         struct cluster *c = filled_cluster(7560);
-        struct machine *m = leader(c), *wrong = machine(c, seed % 3 + 1);
-        bool confirms = seed < 3;
-        for (unsigned i = 0; i < c->count; i++)
-            region_store_confirm(c->machines[i].regions, confirms);
+        struct machine *m = leader(c), *wrong = machine(c, seed + 1);
         compare_for(c, 30 * SECOND);
         CHECK(stats_of(m)->compared > 1 && stats_of(m)->differing == 0);
         spoil(wrong, 'x');
         compare_for(c, 30 * SECOND);
         CHECK(stats_of(m)->differing > 0);
         for (unsigned i = 0; i < MEMBERS; i++)
-            CHECK_EQ(stats_of(&c->machines[i])->outvoted > 0, confirms && &c->machines[i] == wrong);
-        CHECK(!confirms || leader(c) != wrong);
+            CHECK_EQ(stats_of(&c->machines[i])->outvoted > 0, &c->machines[i] == wrong);
+        CHECK(leader(c) != wrong);
         cluster_free(c);
     }
-}
-
-/* Release 0.5 asks once, and expects the first 8 bytes of the BLAKE2b digest, with the lowest bit set. */
-TEST(comparison_of_an_earlier_release_gets_its_digest)
-{
-    struct cluster *c = filled_cluster(7564);
-    struct machine *m = leader(c), *f = follower(c, 1);
-    const struct region *r = region_find(f->regions, 1);
-    struct storage_range keys = region_meta_keys(&r->meta);
-    struct region_message response;
-    struct digest digest;
-    must(storage_digest_range(f->store, &keys, &digest, NULL));
-    send_message(f, m->id,
-                 &(struct region_message){ .region_id = 1,
-                                           .conf_ver = r->meta.conf_ver,
-                                           .version = r->meta.version,
-                                           .raft = { .type = REGION_MSG_MEMBER,
-                                                     .from = r->lead,
-                                                     .to = r->peer,
-                                                     .index = r->applied } });
-    CHECK(is_sent_soon(f, m->id, 1, REGION_MSG_MEMBER, &response));
-    CHECK_EQ(response.raft.index, r->applied);
-    CHECK_EQ(response.part.snapshot_id, load_u64(digest.bytes) | 1);
-    cluster_free(c);
 }
 
 TEST(comparison_without_a_majority_outvotes_nobody)

@@ -16,7 +16,7 @@
  * The installation keeps the entries after the snapshot (snapshot/install.c). A leader of release 0.6 sends a snapshot
  * only if the follower rejects its appends.
  *
- * Both sides send REGION_MSG_MEMBER without an index, which earlier releases take for a question about membership. */
+ * Both sides send REGION_MSG_MEMBER. */
 #pragma once
 
 #include "region/region.h"

@@ -4,7 +4,6 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/codec.h"
 #include "base/container.h"
 #include "base/must.h"
 #include "storage/backup.h"
@@ -93,7 +92,7 @@ static void answer(const struct region_kept_rows *k)
                   .ctx = k->sum.hash },
     };
     if (k->asker.store != 0)
-        region_confirm_send(k->rs, k->asker.store, k->kind, &m);
+        region_confirm_send(k->rs, k->asker.store, &m);
 }
 
 /* Reads one chunk, so that the rows of several regions take turns in the lane. */
@@ -114,11 +113,6 @@ static void read_run(struct env_job *job)
         storage_checksum_add_chunk(&q->sum, buf_bytes(&rows));
     }
     buf_free(&rows);
-    if (k->kind == REGION_ROWS_DIGEST && q->rc == ERR_OK && q->has_ended) {
-        struct digest digest;
-        storage_export_digest(q->export, &digest);
-        q->sum = (struct storage_checksum){ .hash = load_u64(digest.bytes) | 1 }; /* never 0 */
-    }
 }
 
 static void log_unreadable(const struct region_kept_rows *k, const struct err *why)
@@ -148,8 +142,6 @@ static void read_done(struct env_job *job)
     k->state = k->reader.rc == ERR_OK ? REGION_SUM_DONE : REGION_SUM_NONE;
     close_reader(k);
     answer(k);
-    if (k->kind == REGION_ROWS_DIGEST)
-        drop(k); /* the next comparison of an idle region has the same id */
 }
 
 /* Reads the next chunk, if the rows are kept and were asked for. */
@@ -230,7 +222,7 @@ static enum region_sum_state check_request(const struct region_store *rs, const 
                                            const struct region_message *m)
 {
     if (r == NULL || r->peer != m->raft.to || r->has_stopped || r->merge.lost_right != 0 ||
-        r->damage != NULL || m->raft.hint > REGION_ROWS_DIGEST || m->raft.index == 0 ||
+        r->damage != NULL || m->raft.hint > REGION_ROWS_BACKUP || m->raft.index == 0 ||
         rs->confirmations.kept.count >= KEPT_MIN + KEPT_PER_REGION * rs->ranges.count)
         return REGION_SUM_NONE;
     /* a task may have any committed entry, and may be in the engine's hands already */
@@ -265,7 +257,7 @@ static void handle_request(struct region_store *rs, struct region_kept_rows *k, 
     struct region_kept_rows request = {
         .rs = rs,
         .id = m->part.snapshot_id,
-        .kind = m->raft.hint <= REGION_ROWS_DIGEST ? m->raft.hint : REGION_ROWS_ALL,
+        .kind = m->raft.hint <= REGION_ROWS_BACKUP ? m->raft.hint : REGION_ROWS_ALL,
         .replica = { .region = m->region_id, .index = m->raft.index },
         .peer = m->raft.to,
         .state = check_request(rs, r, m),
@@ -316,10 +308,8 @@ void region_kept_rows_tick(struct region_store *rs)
         const struct region *r = region_find(rs, k->replica.region);
         bool waits_in_vain =
             list_linked(&k->waiting) && (r == NULL || r->serial != k->replica.serial);
-        /* Kept rows hold old versions on the disk. Release 0.5 does not repeat its request. */
-        bool is_outdated =
-            ++k->silent_s > (k->kind == REGION_ROWS_DIGEST ? rs->config.limits.compare_timeout_s
-                                                           : 4 * REGION_KEEP_AGAIN_S);
+        /* Kept rows hold old versions on the disk. */
+        bool is_outdated = ++k->silent_s > 4 * REGION_KEEP_AGAIN_S;
         if (!k->is_dropped &&
             (waits_in_vain || is_outdated || (k->had_room && rs->stats.disk_full)))
             drop(k);

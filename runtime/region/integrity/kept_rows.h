@@ -11,12 +11,10 @@
 #include "region/message.h"
 #include "storage/rows.h"
 
-/* Which rows are summed, and how: raft.hint of KEEP and ASK. The numbers are sent. */
+/* Which rows are summed: raft.hint of KEEP and ASK. The numbers are sent. */
 enum region_rows_kind {
     REGION_ROWS_ALL = 0,    /* those of a snapshot, without the history */
     REGION_ROWS_BACKUP = 1, /* those of a backup */
-    /* Before cluster version 6: all rows, with the digest of release 0.5, which is sent in REGION_MSG_MEMBER. */
-    REGION_ROWS_DIGEST = 2,
 };
 
 /* raft.hint of SUM. The numbers are sent. */
@@ -38,7 +36,6 @@ struct region_replica_at {
 
 /* All confirmations that a store takes part in. */
 struct region_confirmations {
-    bool are_allowed;    /* region_store_confirm() */
     struct map asking;   /* id -> struct region_confirmation */
     struct map kept;     /* id -> struct region_kept_rows */
     struct list all;     /* the same rows */
@@ -79,13 +76,10 @@ bool region_confirm_is_possible(struct region *r, raft_id without);
 /* Returns how many replicas have sent a checksum, and how many of these differ from the largest group. */
 unsigned region_confirm_count(const struct region_confirmation *c, unsigned *differing);
 /* Sends one of the messages of confirm.h. `store` may be this one. */
-void region_confirm_send(struct region_store *rs, uint64_t store, enum region_rows_kind kind,
-                         const struct region_message *m);
-/* Handles one of them, or a REGION_MSG_MEMBER with an index. */
+void region_confirm_send(struct region_store *rs, uint64_t store, const struct region_message *m);
+/* Handles one of them. */
 void region_confirm_receive(struct region_store *rs, uint64_t store,
                             const struct region_message *m);
-/* Returns the id of the comparison of REGION_ROWS_DIGEST at this index: its messages carry none. */
-uint64_t region_confirm_digest_id(uint64_t region, raft_index index);
 /* Calls region_outvoted() if the replica is still the same. */
 void region_confirm_outvote(struct region_store *rs, struct region_replica_at replica);
 void region_confirm_tick(struct region_store *rs); /* every second */

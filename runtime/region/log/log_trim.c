@@ -36,8 +36,7 @@ static raft_index awaited_index(const struct region *r)
     raft_index floor = UINT64_MAX;
     /* a snapshot that is under way may yet find a difference */
     bool may_differ = r->compare.differing > 0 || region_snapshot_floor(r) != UINT64_MAX;
-    if (!may_differ || !rs->confirmations.are_allowed || r->role != RAFT_LEADER ||
-        rs->stats.disk_full)
+    if (!may_differ || r->role != RAFT_LEADER || rs->stats.disk_full)
         return floor;
     raft_status(r->raft, &s);
     for (unsigned i = 0; i < s.conf.n; i++) {

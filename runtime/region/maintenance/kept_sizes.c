@@ -104,7 +104,7 @@ void region_kept_size_receive(struct region *r, const struct region_message *m)
 
 bool region_kept_size_is_outdated(const struct region *r)
 {
-    return r->rs->kept_sizes.is_allowed && r->load.is_known && r->load.kept_at != r->applied;
+    return r->load.is_known && r->load.kept_at != r->applied;
 }
 
 static void send_to_followers(struct region *r, struct bytes record)
@@ -169,16 +169,4 @@ void region_kept_sizes_finish(struct region_store *rs)
 void region_store_omit_live_sizes(struct region_store *rs, bool omit)
 {
     rs->kept_sizes.omits_live = omit;
-}
-
-void region_store_keep_sizes(struct region_store *rs, bool keep)
-{
-    if (rs->kept_sizes.is_allowed == keep)
-        return;
-    rs->kept_sizes.is_allowed = keep;
-    list_for_each(node, &rs->regions) {
-        struct region *r = container_of(node, struct region, node);
-        if (region_kept_size_is_outdated(r))
-            region_mark_busy(r);
-    }
 }

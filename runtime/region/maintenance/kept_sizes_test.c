@@ -7,6 +7,16 @@
 
 enum { ROWS = 200, VALUE_BYTES = 1000 };
 
+static const struct region_store *saves_no_sizes; /* and sends none */
+
+void __real_region_kept_sizes_tick(struct region_store *rs),
+    __wrap_region_kept_sizes_tick(struct region_store *rs);
+void __wrap_region_kept_sizes_tick(struct region_store *rs)
+{
+    if (rs != saves_no_sizes)
+        __real_region_kept_sizes_tick(rs);
+}
+
 /* Writes the keys from..to - 1 of region 1 with steps, as a namespace of the mode "txn" does. */
 static void put_steps(struct cluster *c, unsigned from, unsigned to, size_t value_bytes)
 {
@@ -46,6 +56,7 @@ static void load_rows(struct cluster *c, size_t value_bytes)
 
 static struct cluster *loaded_cluster(size_t value_bytes)
 {
+    saves_no_sizes = NULL;
     struct cluster *c = cluster_new(1);
     load_rows(c, value_bytes);
     return c;
@@ -221,7 +232,7 @@ TEST(after_a_crash_a_size_that_lacks_entries_is_an_estimate)
     for (unsigned late_rows = 0; late_rows <= 5; late_rows += 5) {
         struct cluster *c = loaded_cluster(VALUE_BYTES);
         struct machine *m = leader(c);
-        region_store_keep_sizes(m->regions, false);
+        saves_no_sizes = m->regions;
         put_steps(c, ROWS, ROWS + late_rows, VALUE_BYTES);
         must(storage_make_durable(m->store, NULL));
         restart(m, SIM_CRASH_KILL);
@@ -236,7 +247,7 @@ TEST(the_size_of_another_range_is_ignored)
 {
     struct cluster *c = loaded_cluster(VALUE_BYTES);
     struct machine *m = leader(c);
-    region_store_keep_sizes(m->regions, false);
+    saves_no_sizes = m->regions;
     split_at(c, 1, "k0010", 20);
     must(storage_make_durable(m->store, NULL));
     restart(m, SIM_CRASH_KILL);
@@ -250,7 +261,7 @@ TEST(a_split_that_opens_no_right_half_ends_the_measurement)
 {
     struct cluster *c = loaded_cluster(VALUE_BYTES);
     struct machine *m = follower(c, 1);
-    region_store_keep_sizes(leader(c)->regions, false);
+    saves_no_sizes = leader(c)->regions;
     region_tombstone_add(m->regions, 20, (struct region_tombstone){ .peer = 200 + m->id - 1 });
     split_at(c, 1, "k0010", 20);
     run_for(c, 3 * SECOND);
@@ -258,23 +269,6 @@ TEST(a_split_that_opens_no_right_half_ends_the_measurement)
     run_for(c, 3 * SECOND);
     CHECK(info_of(m, 1).measured && info_of(m, 20).id == 0);
     CHECK_EQ(info_of(m, 1).keys, 10);
-    cluster_free(c);
-}
-
-TEST(sizes_are_saved_and_sent_only_once_that_is_allowed)
-{
-    struct cluster *c = cluster_new(1);
-    for (unsigned i = 0; i < c->count; i++)
-        region_store_keep_sizes(c->machines[i].regions, false);
-    load_rows(c, VALUE_BYTES);
-    CHECK(saved_bytes(leader(c)) == 0 && !info_of(follower(c, 1), 1).measured);
-    for (unsigned i = 0; i < c->count; i++)
-        region_store_keep_sizes(c->machines[i].regions, true);
-    run_for(c, 3 * SECOND);
-    for (unsigned i = 0; i < c->count; i++) {
-        CHECK(saved_bytes(&c->machines[i]) > 0);
-        check_exact(&c->machines[i]);
-    }
     cluster_free(c);
 }
 

@@ -49,7 +49,6 @@ struct region_measurement {
 
 /* The state of kept_sizes.c. */
 struct region_kept_sizes {
-    bool is_allowed;   /* region_store_keep_sizes() */
     bool omits_live;   /* region_store_omit_live_sizes() */
     bool is_due;       /* the applier's next batch is to save sizes, even if it has no entries */
     bool are_in_batch; /* its latest batch does */

@@ -41,13 +41,11 @@ enum region_message_type {
     /* tells peer `to` that it was removed from the region: the configuration `conf_ver` does not have it */
     REGION_MSG_REMOVED,
     /* asks whether peer `from` is still a member. The receiver wakes its own replica, and responds only if `from` is no
-     * member. If raft.index is set, the message also serves to compare replicas: it requests a digest of the rows, or
-     * contains one (kept_rows.h) */
+     * member */
     REGION_MSG_MEMBER,
-    /* from a leader: `part.rows` has the region's size (size_record.h). Needs cluster version 5 */
+    /* from a leader: `part.rows` has the region's size (size_record.h) */
     REGION_MSG_SIZE,
-    /* These confirm the rows as of raft.index (confirm.h), with the confirmation's id in `part.snapshot_id`. They need
-     * cluster version 6. */
+    /* These confirm the rows as of raft.index (confirm.h), with the confirmation's id in `part.snapshot_id`. */
     REGION_MSG_KEEP,
     REGION_MSG_ASK,
     REGION_MSG_SUM,
@@ -57,7 +55,7 @@ enum region_message_type {
 
 /* A part of a snapshot. */
 struct region_part {
-    /* a random number, chosen by the store that offers the snapshot. In REGION_MSG_MEMBER: a digest */
+    /* a random number, chosen by the store that offers the snapshot */
     uint64_t snapshot_id;
     uint64_t number;   /* from 0 */
     bool last;         /* no part follows */

@@ -383,11 +383,7 @@ static void handle_message(struct region_store *rs, uint64_t store, struct regio
     }
     /* Wake the group so that its leader sends heartbeats. A learner cannot get one by starting an election. */
     region_wake(r);
-    if (m->raft.index == 0)
-        region_damage_receive(r, &m->raft);
-    /* with an index, the message belongs to a comparison of replicas (compare.h) */
-    if (m->raft.index != 0)
-        region_confirm_receive(rs, store, m);
+    region_damage_receive(r, &m->raft);
 }
 
 /* ---- Batches ------------------------------------------------------------------------------ */

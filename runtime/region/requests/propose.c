@@ -294,9 +294,8 @@ static void encode_entry(const struct region *r, const struct region_proposal *p
         for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++) {
             size_t at = bytes.len;
             uint32_t leap = leap_of(r, &w->commands[i]);
-            rc = i > 0 && r->rs->marks_requests
-                     ? storage_entry_continue(&bytes, w->commands[i].kind, w->bodies[i])
-                     : storage_entry_add(&bytes, w->commands[i].kind, w->bodies[i]);
+            rc = i > 0 ? storage_entry_continue(&bytes, w->commands[i].kind, w->bodies[i])
+                       : storage_entry_add(&bytes, w->commands[i].kind, w->bodies[i]);
             if (rc == ERR_OK && leap != 0)
                 storage_entry_leap(&bytes, at, leap);
             if (rc == ERR_OK && places &&
@@ -381,11 +380,6 @@ static void propose_entry(struct region *r, uint64_t window, uint64_t now)
 void region_store_pause(struct region_store *rs, bool pause)
 {
     rs->paused = pause;
-}
-
-void region_store_mark_requests(struct region_store *rs, bool mark)
-{
-    rs->marks_requests = mark;
 }
 
 void region_store_set_gate(struct region_store *rs, struct region_gate gate)

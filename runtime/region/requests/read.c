@@ -90,16 +90,14 @@ static bool has_writes_up_to(struct region *r, uint64_t stamp)
     return region_safe_time(r, REGION_SAFE_SAVED) >= stamp;
 }
 
-/* Returns true if the replica will probably soon have what its leader has. Before cluster version 5 its safe time does
- * not show that, because some stores may not report. */
+/* Returns true if the replica will probably soon have what its leader has. */
 static bool can_catch_up(struct region *r)
 {
     const struct region_store *rs = r->rs;
     uint64_t behind_ms =
         (uint64_t)BEHIND_ELECTIONS * rs->config.election_ticks * rs->config.tick_ms;
     uint64_t safe_ms = hlc_physical(region_safe_time(r, REGION_SAFE_CLOCK));
-    return r->lead != RAFT_NONE &&
-           (!rs->safe.binds_stamps || safe_ms + behind_ms > hlc_physical(region_hlc(rs)));
+    return r->lead != RAFT_NONE && safe_ms + behind_ms > hlc_physical(region_hlc(rs));
 }
 
 /* Returns ERR_OK if this replica may serve the read, and sets `*is_new_enough` if it need not wait for that. For a

@@ -552,8 +552,7 @@ static void wait_after_refusal(struct region *r, raft_id peer)
 }
 
 /* Offers a stand-in, if this replica follows the same leader in the same epoch, and has kept its rows as of the
- * leader's snapshot; before cluster version 6 later rows will do. Otherwise the member gets no response, and asks
- * again. */
+ * leader's snapshot. Otherwise the member gets no response, and asks again. */
 static void offer_stand_in(struct region_store *rs, uint64_t store, const struct region_message *m)
 {
     struct region *r = region_find(rs, m->region_id);
@@ -571,19 +570,18 @@ static void offer_stand_in(struct region_store *rs, uint64_t store, const struct
     if (!may_send_to(rs, store) ||
         map_get_u64(&rs->confirmations.asking, m->part.snapshot_id) != NULL)
         return;
-    uint64_t hlc = r->applied_hlc;
+    uint64_t hlc;
     struct storage_export *kept =
         region_kept_rows_take(r, m->part.snapshot_id, m->raft.index, &hlc);
-    if (kept == NULL && rs->confirmations.are_allowed)
+    if (kept == NULL)
         return;
-    s = snapshot_new(r, store, kept != NULL ? m->raft.index : r->applied);
+    s = snapshot_new(r, store, m->raft.index);
     s->rows = kept;
     s->peer = m->raft.from;
     s->stands_in_for = m->part.snapshot_id;
     if (!snapshot_take(s, r, hlc))
         return;
-    if (kept != NULL)
-        begin_confirmation(s, r, s->peer);
+    begin_confirmation(s, r, s->peer);
     logger_info(rs->log, "sending a snapshot of a region in place of its distant leader",
                 logger_u64("region", r->meta.id), logger_u64("store", store),
                 logger_u64("index", s->snap.index));

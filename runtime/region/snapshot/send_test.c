@@ -175,9 +175,9 @@ TEST(snapshot_for_a_store_whose_disk_hangs_holds_the_log_for_a_limited_time)
     cluster_free(c);
 }
 
-/* The leader applies writes all the time, because its disk is slow. A new member must get a snapshot all the same: at
- * once, or, if it is to be confirmed, after the entries that the followers have applied by then. */
-static void send_while_applying(bool confirms)
+/* The leader applies writes all the time, because its disk is slow. A new member must get a snapshot all the same,
+ * after the entries that the followers have applied by then. */
+TEST(snapshot_is_sent_by_a_leader_that_always_applies_writes)
 {
     enum { WRITES = 60 };
     struct cluster *c = cluster_of(817, /* stores */ 4, /* behind_max */ 20);
@@ -187,11 +187,10 @@ static void send_while_applying(bool confirms)
     /* the leader applies one entry a second, so the writes keep it busy for a minute */
     m->regions->config.limits.apply_turn_bytes = 1;
     sim_world_set_lane_time(m->world, ENV_LANE_APPLY, SECOND, SECOND);
-    region_store_confirm(m->regions, confirms);
     machine(c, 4)->isolated = true;
     change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     for (unsigned i = 0; i < WRITES; i++) {
-        if (confirms && i == 10) {
+        if (i == 10) {
             machine(c, 4)->isolated = false;
             run_for(c, 6 * SECOND);
         }
@@ -208,14 +207,8 @@ static void send_while_applying(bool confirms)
         buf_free(&bodies[i]);
     }
     settle(c, 1, STORES_1_TO_4);
-    CHECK_EQ(region_stats(m->regions)->snapshots_unconfirmed, !confirms);
+    CHECK_EQ(region_stats(m->regions)->snapshots_unconfirmed, 0);
     cluster_free(c);
-}
-
-TEST(snapshot_is_sent_by_a_leader_that_always_applies_writes)
-{
-    send_while_applying(/* confirms */ false);
-    send_while_applying(/* confirms */ true);
 }
 
 /* The disk of store 4 hangs after `hang_after_ns`, while it gets replicas of many regions from one leader. Store 5 must
@@ -332,51 +325,6 @@ static void delay_batches(struct machine *from, struct machine *to, uint64_t del
         if (delay_ns > 0)
             env_timer_start(to->env, &p->timer, delay_ns);
     }
-}
-
-/* Deletes the key "z" if it has this version. 0: creates it instead, if it has no value. Returns the result. */
-static err_t change_if(struct cluster *c, uint64_t version)
-{
-    struct put p = { 0 };
-    uint8_t *at = p.bytes;
-    pb_put_u64(&at, /* namespace */ 2, 1);
-    pb_put_bytes(&at, /* key */ 3, BYTES("z"));
-    pb_put_u64(&at, /* conditional */ 4, version != 0);
-    pb_put_u64(&at, /* expected version */ 5, version);
-    put_propose(leader(c), &p, version != 0 ? COMMAND_CAS_DELETE : COMMAND_CAS, at, 10 * SECOND);
-    wait_for(c, &p);
-    CHECK_EQ(p.write.rc, ERR_OK);
-    return p.rc;
-}
-
-/* The link to the near replica stalls, with a repeated request for a stand-in and the FETCH for the first one on it.
- * That one ends meanwhile, and the request begins another, which has later rows. */
-TEST(snapshot_gets_no_rows_of_a_later_stand_in)
-{
-    struct machine *near;
-    struct cluster *c = begin_distant_copy(1902, &near);
-    struct machine *receiver = machine(c, 4);
-    struct region_message m;
-    struct put first;
-    for (unsigned i = 0; i < c->count; i++) /* since version 6 a stand-in has no later rows */
-        region_store_confirm(c->machines[i].regions, false);
-    c->in_order = true;
-    receiver->isolated = true;
-    CHECK_EQ(cas_now(c, leader(c), "z", /* from */ 0, /* seq */ 1, &first), ERR_OK);
-    receiver->isolated = false;
-    CHECK(is_sent_soon(near, 4, 1, RAFT_MSG_SNAP, &m));
-    delay_batches(near, receiver, 150 * MS);
-    for (int i = 0; i < 1000; i++, run_for(c, MS / 4))
-        delay_batches(receiver, near, /* hold them back */ 0);
-    c->lost[4][near->id] = true;
-    /* a replica that applies these two again has the key afterwards */
-    CHECK(change_if(c, 0) != ERR_OK);
-    CHECK_EQ(change_if(c, first.version), ERR_OK);
-    run_for(c, 7 * SECOND);
-    c->lost[4][near->id] = false;
-    delay_batches(receiver, near, MS);
-    run_for(c, 60 * SECOND);
-    check_copied_once(c);
 }
 
 /* ---- A snapshot that arrives late -------------------------------------------------------- */

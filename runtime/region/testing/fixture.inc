@@ -264,8 +264,6 @@ static inline err_t machine_open_regions(struct machine *m, struct err *e)
         return rc;
     }
     set_others(m);
-    region_store_keep_sizes(m->regions, true);
-    region_store_confirm(m->regions, true);
     return ERR_OK;
 }
 

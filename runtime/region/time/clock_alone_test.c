@@ -229,8 +229,19 @@ TEST(clock_that_a_former_member_has_contradicted_makes_no_stamps)
     run_for(c, 2 * SECOND);
     restart_with_clock(m, (int64_t)(3600 * SECOND));
     run_for(c, 2 * SECOND);
-    remove_peer(c, 20, /* peer */ 701);
+    struct region_info info = info_of(m, 20);
+    CHECK(region_doubts_clock(m->regions));
+    m->regions->clock.confirmed = true; /* and right, only for the stamp that the removal needs */
+    m->regions->clock.anchor_ms -= 3600 * 1000;
+    step_clock(m, -(int64_t)(3600 * SECOND));
+    CHECK_EQ(region_change_peers(m->regions, 20, epoch_of(&info),
+                                 &(struct region_peer_change){ RAFT_CC_REMOVE, 701, 0 }, 1, NULL),
+             ERR_OK);
+    step_clock(m, (int64_t)(3600 * SECOND));
+    m->regions->clock.anchor_ms += 3600 * 1000;
+    m->regions->clock.confirmed = false;
     run_for(c, 2 * SECOND);
+    CHECK_EQ(info_of(m, 20).peer_count, info.peer_count - 1);
     CHECK(put_now(c, m, "k7", "v") != ERR_OK);
     step_clock(m, -(int64_t)(3600 * SECOND));
     machine_boot(down);
@@ -382,7 +393,6 @@ TEST(store_without_regions_saves_no_stamp_for_a_continuous_backup)
     struct machine *m = machine(c, 4);
     m->isolated = true;
     restart_with_clock(m, (int64_t)(3600 * SECOND));
-    region_store_bind_stamps(m->regions, true);
     region_change_log_keep(m->regions);
     run_for(c, 10 * SECOND);
     m->isolated = false;

@@ -85,11 +85,6 @@ void region_safe_want_saved(struct region_store *rs)
     rs->safe.wants_saved_until = rs->ticks + WANTED_ELECTIONS * (uint64_t)rs->config.election_ticks;
 }
 
-void region_store_bind_stamps(struct region_store *rs, bool binds)
-{
-    rs->safe.binds_stamps = binds;
-}
-
 /* ---- Reporting ---------------------------------------------------------------------------- */
 
 static void report_state(struct region *r, struct region_voter_state state)
@@ -161,8 +156,6 @@ static void advance_stamps(struct region_store *rs)
     if (!rs->clock.confirmed || rs->clock.suspect)
         return;
     rs->safe.stamps[REGION_SAFE_CLOCK] = region_hlc(rs);
-    if (!rs->safe.binds_stamps)
-        return;
     /* A new stamp also saves a bound that is ahead, for the next report. A store without regions needs none. */
     if (rs->stats.regions > 0 &&
         (rs->ticks < rs->safe.wants_saved_until || rs->ticks < rs->safe.saves_until))

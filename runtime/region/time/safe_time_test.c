@@ -4,17 +4,10 @@
 enum { LEARNER = 4, LEARNER_PEER = 100 };
 static const struct region_context recent = { .stale_ms = 1000 };
 
-static void bind_stamps(struct machine *m)
-{
-    region_store_bind_stamps(m->regions, true);
-}
-
 /* Region 1 has the key "k" and a learner, and hibernates. */
 static struct cluster *idle_cluster(uint64_t seed, unsigned stores)
 {
     struct cluster *c = cluster_of(seed, stores, /* behind_max */ 0);
-    for (unsigned id = 1; id <= stores; id++)
-        bind_stamps(machine(c, id));
     change_one(c, 1, RAFT_CC_LEARNER, LEARNER_PEER, LEARNER);
     CHECK_EQ(put_now(c, leader(c), "k", "old"), ERR_OK);
     run_for(c, 20 * SECOND);
@@ -200,19 +193,6 @@ TEST(safe_time_serves_reads_at_stamps_while_they_are_asked_for)
     cluster_free(c);
 }
 
-TEST(safe_time_serves_no_reads_at_stamps_before_all_stores_bind_theirs)
-{
-    struct cluster *c = cluster_new(10);
-    CHECK_EQ(put_now(c, leader(c), "k", "old"), ERR_OK);
-    struct region_context at = { .at = region_hlc(leader(c)->regions) + 1 };
-    for (unsigned i = 0; i < 3; i++) {
-        CHECK(!answers_alone(follower(c, 1), at));
-        run_for(c, 2 * SECOND);
-    }
-    CHECK(answers_alone(follower(c, 1), recent));
-    cluster_free(c);
-}
-
 /* Returns a safe stamp of the learner that is far above the last write, and cuts the learner off. */
 static uint64_t strand_learner(struct cluster *c)
 {
@@ -228,7 +208,6 @@ static uint64_t strand_learner(struct cluster *c)
 static void restart_in_the_past(struct machine *m)
 {
     restart_with_clock(m, -20 * (int64_t)SECOND);
-    bind_stamps(m);
 }
 
 /* Only the old leader and `a` have confirmed the safe time. Whoever is elected then has no clock that knows of it. */

@@ -29,7 +29,6 @@ static const char PROCEDURES[] = "procedures/", SUFFIX[] = ".lua";
 
 struct script_app_files {
     atomic_uint references;
-    atomic_uint settings_version; /* of the cluster, which they need; set by a load */
     bool is_strict;
     size_t count;
     struct file {
@@ -136,37 +135,6 @@ static const struct file *settings_of(const struct script_app_files *files)
         if (strcmp(files->list[i].name, SCRIPT_APP_SETTINGS) == 0)
             return &files->list[i];
     return NULL;
-}
-
-static bool needs_library(const void *user, struct bytes module)
-{
-    const struct script_app_files *files = user;
-    if (!script_app_library_has(module))
-        return false;
-    for (size_t i = 0; i < files->count; i++)
-        if (bytes_equal(module, BYTES(files->list[i].module)))
-            return false;
-    return true;
-}
-
-uint32_t script_app_files_version(const struct script_app_files *files, struct err *why)
-{
-    struct script_finding found;
-    if (settings_of(files) != NULL) {
-        uint32_t version = files->settings_version;
-        assert(version != 0);
-        err_set(why, ERR_UPGRADE_REQUIRED, "%s" SCRIPT_APP_SETTINGS " needs cluster version %u",
-                version > SCRIPT_APP_VERSION_LIBRARY ? "explicit_ranges in " : "", version);
-        return version;
-    }
-    for (const struct file *file = files->list; file < files->list + files->count; file++) {
-        if (script_lint_requires(buf_bytes(&file->text), needs_library, files, &found)) {
-            err_set(why, ERR_UPGRADE_REQUIRED, "%s:%u: the module '%s' needs cluster version 5",
-                    file->name, found.line, found.name);
-            return SCRIPT_APP_VERSION_LIBRARY;
-        }
-    }
-    return 0;
 }
 
 /* ---- A call ---- */
@@ -606,7 +574,7 @@ static int l_prepare(lua_State *L)
     struct script_app *app = script_app_of(L);
     const struct file *settings = settings_of(app->files);
     if (settings != NULL)
-        app->files->settings_version = script_app_read_settings(L, app, buf_bytes(&settings->text));
+        script_app_read_settings(L, app, buf_bytes(&settings->text));
     app->is_strict = app->files->is_strict;
     app->has_tables = script_app_files_have_tables(app->files);
     if (app->settings[SCRIPT_APP_EXACT_NUMBERS] == SCRIPT_APP_ON)

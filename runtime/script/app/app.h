@@ -61,8 +61,6 @@ MUST_USE err_t script_app_files_new(const struct value *files, struct script_app
                                     struct err *e);
 struct script_app_files *script_app_files_retain(struct script_app_files *files);
 void script_app_files_release(struct script_app_files *files); /* NULL is allowed, in both */
-/* Returns the cluster version that the files need, once they were loaded; `why` says for what. 0: any. */
-uint32_t script_app_files_version(const struct script_app_files *files, struct err *why);
 
 bool script_app_files_have_tables(const struct script_app_files *files);
 
@@ -108,7 +106,7 @@ MUST_USE err_t script_app_check(struct script_app_files *files,
 
 struct script_app_revision {
     uint64_t cluster, since, number;
-    uint32_t ns, cluster_version;
+    uint32_t ns;
     bool is_of_region; /* the region of the call's home has this revision. It may stay false */
     bool seeks_home;   /* the run ends at its first key */
 };

@@ -95,7 +95,6 @@ void script_app_call_or_leave(lua_State *L, struct script_app *app, int argument
 
 #define SCRIPT_APP_LIBRARY "flotilla/" /* before the names of its files, in errors */
 void script_app_library_open(lua_State *L, struct script_app *app); /* after the globals */
-bool script_app_library_has(struct bytes module);
 bool script_app_library_push(lua_State *L, int name);
 bool script_app_library_push_sealed(lua_State *L, int name);
 void script_app_library_push_name(lua_State *L, struct bytes procedure); /* of its module */
@@ -105,9 +104,7 @@ void script_app_library_show(lua_State *L, int index);
 /* ---- app_settings.c ---- */
 
 #define SCRIPT_APP_SETTINGS "app.settings.lua" /* no module can have this name */
-enum { SCRIPT_APP_VERSION_LIBRARY = 5, SCRIPT_APP_VERSION_EXPLICIT_RANGES = 6 };
-/* Returns the cluster version that the settings need. */
-uint32_t script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text);
+void script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text);
 bool script_app_is_strict(const struct value *files);
 
 /* ---- mistakes.c ---- */

@@ -6,20 +6,16 @@
 
 enum { SETTINGS_INSTRUCTIONS = 10000 };
 
-static const struct {
-    const char *name;
-    uint32_t version; /* of the cluster; earlier nodes refuse the name, also with `false` */
-} SETTINGS[SCRIPT_APP_SETTING_COUNT] = {
-    [SCRIPT_APP_EXACT_NUMBERS] = { "exact_numbers", SCRIPT_APP_VERSION_LIBRARY },
-    [SCRIPT_APP_LISTS_KEEP_NULLS] = { "lists_keep_nulls", SCRIPT_APP_VERSION_LIBRARY },
-    [SCRIPT_APP_EXPLICIT_RANGES] = { "explicit_ranges", SCRIPT_APP_VERSION_EXPLICIT_RANGES },
+static const char *const SETTINGS[SCRIPT_APP_SETTING_COUNT] = {
+    [SCRIPT_APP_EXACT_NUMBERS] = "exact_numbers",
+    [SCRIPT_APP_LISTS_KEEP_NULLS] = "lists_keep_nulls",
+    [SCRIPT_APP_EXPLICIT_RANGES] = "explicit_ranges",
 };
 
-uint32_t script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text)
+void script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text)
 {
     struct script_state *s = app->state;
     uint64_t budget = s->budget;
-    uint32_t version = SCRIPT_APP_VERSION_LIBRARY;
     if (script_sources_compile(L, text, "@" SCRIPT_APP_SETTINGS) != 0)
         lua_error(L);
     lua_newtable(L);
@@ -33,7 +29,7 @@ uint32_t script_app_read_settings(lua_State *L, struct script_app *app, struct b
     for (lua_pushnil(L); lua_next(L, -2) != 0; lua_pop(L, 1)) {
         const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "?";
         size_t i = 0;
-        while (i < SCRIPT_APP_SETTING_COUNT && strcmp(name, SETTINGS[i].name) != 0)
+        while (i < SCRIPT_APP_SETTING_COUNT && strcmp(name, SETTINGS[i]) != 0)
             i++;
         if (i == SCRIPT_APP_SETTING_COUNT || !lua_isboolean(L, -1))
             script_app_raise(L,
@@ -42,10 +38,8 @@ uint32_t script_app_read_settings(lua_State *L, struct script_app *app, struct b
                              "lists_keep_nulls and explicit_ranges, each true or false",
                              name);
         app->settings[i] = lua_toboolean(L, -1) ? SCRIPT_APP_ON : SCRIPT_APP_OFF;
-        version = SETTINGS[i].version > version ? SETTINGS[i].version : version;
     }
     lua_pop(L, 1);
-    return version;
 }
 
 /* ---- The item in a revision ---- */
@@ -64,10 +58,9 @@ bool script_app_is_strict(const struct value *files)
     return value_get_bool(item_in(files), "is_strict", false);
 }
 
-bool script_app_settings_are_lenient(const struct value *files, uint32_t cluster_version)
+bool script_app_settings_are_lenient(const struct value *files)
 {
-    return files != NULL && cluster_version >= SCRIPT_APP_VERSION_LIBRARY &&
-           !script_app_is_strict(files);
+    return files != NULL && !script_app_is_strict(files);
 }
 
 /* Returns the text of the author's file; NULL: there is none. */
@@ -123,7 +116,7 @@ err_t script_app_settings_store(struct value *files, const struct script_app_cha
 {
     enum script_app_choice named[SCRIPT_APP_SETTING_COUNT] = { 0 },
                            stored[SCRIPT_APP_SETTING_COUNT] = { 0 };
-    if (files->kind != VALUE_LIST || change->cluster_version < SCRIPT_APP_VERSION_LIBRARY)
+    if (files->kind != VALUE_LIST)
         return ERR_OK;
     err_t rc = read_text(source_of(item_in(files)), limits, named, e);
     /* What an earlier revision or a backup has stored counts only where the namespace has no value now. */
@@ -135,14 +128,14 @@ err_t script_app_settings_store(struct value *files, const struct script_app_cha
         return rc;
     struct buf fields = { 0 };
     for (size_t i = 0; i < SCRIPT_APP_SETTING_COUNT; i++) {
-        if (change->is_push && change->is_first && change->cluster_version >= SETTINGS[i].version)
+        if (change->is_push && change->is_first)
             stored[i] = SCRIPT_APP_ON;
         enum script_app_choice choice = named[i] != SCRIPT_APP_UNSET ? named[i] : stored[i];
         if (choice != SCRIPT_APP_UNSET)
-            must_printf(&fields, "  %s = %s,\n", SETTINGS[i].name,
+            must_printf(&fields, "  %s = %s,\n", SETTINGS[i],
                         choice == SCRIPT_APP_ON ? "true" : "false");
         if (kept != NULL && named[i] == SCRIPT_APP_UNSET && choice == SCRIPT_APP_OFF)
-            must_printf(kept, "%s%s = false", kept->len > 0 ? ", " : "", SETTINGS[i].name);
+            must_printf(kept, "%s%s = false", kept->len > 0 ? ", " : "", SETTINGS[i]);
     }
     if (fields.len > 0 || change->is_push)
         write_item(files, buf_bytes(&fields), change->is_push || script_app_is_strict(files));

@@ -16,7 +16,6 @@ struct script_app_change {
     const struct value *before; /* the files of the last revision that had any; NULL: unknown */
     bool is_push;               /* else a rollback or a restore, whose code has run before */
     bool is_first;              /* the namespace has had no revision */
-    uint32_t cluster_version;
 };
 
 /* Puts the item of the settings into `files`, a list of { name, text }. Appends to `kept`, which may be NULL, the
@@ -26,4 +25,4 @@ MUST_USE err_t script_app_settings_store(struct value *files,
                                          const struct script_app_limits *limits, struct buf *kept,
                                          struct err *e);
 /* Returns true if a push would make errors of mistakes that these files of a revision may make. */
-bool script_app_settings_are_lenient(const struct value *files, uint32_t cluster_version);
+bool script_app_settings_are_lenient(const struct value *files);

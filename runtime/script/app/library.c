@@ -34,11 +34,6 @@ static const struct embedded_file *find(struct bytes module)
     return NULL;
 }
 
-bool script_app_library_has(struct bytes module)
-{
-    return find(module) != NULL;
-}
-
 static int l_run_file(lua_State *L)
 {
     const struct embedded_file *file = lua_touserdata(L, 1);

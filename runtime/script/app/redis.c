@@ -164,10 +164,9 @@ static int l_limits(lua_State *L)
     const struct txn_draft_call *call = txn_draft_call(script_app_of(L)->run.call->draft);
     lua_pushinteger(L, call->max.writes);
     lua_pushinteger(L, (lua_Integer)call->max.write_bytes);
-    lua_pushboolean(L, call->has_parts);
     lua_pushinteger(L, call->block_rows != 0 ? call->block_rows : TXN_BLOCK_ROWS);
     lua_pushboolean(L, call->is_disk_full);
-    return 5;
+    return 4;
 }
 
 static int l_end_value(lua_State *L)

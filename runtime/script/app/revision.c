@@ -22,12 +22,6 @@ static int l_revision(lua_State *L)
     return 3;
 }
 
-static int l_cluster_version(lua_State *L)
-{
-    lua_pushnumber(L, call_of(L)->revision.cluster_version);
-    return 1;
-}
-
 static int l_is_latest(lua_State *L)
 {
     struct script_app_call *call = call_of(L);
@@ -67,7 +61,6 @@ static int l_copy_of_states(lua_State *L)
 void script_app_revision_open(lua_State *L)
 {
     static const luaL_Reg functions[] = { { "revision", l_revision },
-                                          { "cluster_version", l_cluster_version },
                                           { "is_latest", l_is_latest },
                                           { "seeks_home", l_seeks_home },
                                           { "is_snapshot", l_is_snapshot },

@@ -447,8 +447,6 @@ static int l_delete_range(lua_State *L)
     enum { PREFIX = 3, FROM, TO, LIMIT };
     struct script_app *app = begin_write(L);
     uint8_t room[KEYS_LEN_MAX];
-    if (!txn_draft_call(app->run.call->draft)->has_parts) /* or it would fail on some nodes */
-        script_app_raise(L, "delete_range needs cluster version 5: run flotilla cluster finalize");
     push_options(L, 2, "delete_range", "prefix, from, to, limit");
     if (lua_isnil(L, PREFIX) && lua_isnil(L, FROM) && lua_isnil(L, TO))
         script_app_raise(L, "delete_range needs a prefix, from or to; prefix = '' is all keys");
@@ -552,10 +550,9 @@ static int l_schedule(lua_State *L)
     return schedule(L, /* is_built_in */ false);
 }
 
-/* Nodes before cluster version 5, which has brought parts too, have no library. */
 int script_app_schedule_built_in(lua_State *L)
 {
-    return schedule(L, txn_draft_call(begin(L)->run.call->draft)->has_parts);
+    return schedule(L, /* is_built_in */ true);
 }
 
 static int l_cancel(lua_State *L)

@@ -215,7 +215,7 @@ static bool read_text(lua_State *L, struct loading *loading, const char *field, 
 }
 
 /* Replaces texts such as "64KiB" by numbers, in the schema on top of the stack. */
-static void convert_units(lua_State *L, struct loading *loading, const char *name)
+static void convert_units(lua_State *L, const char *name)
 {
     static const char *const fields[] = { "default", "min", "max" };
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
@@ -225,7 +225,6 @@ static void convert_units(lua_State *L, struct loading *loading, const char *nam
             amount_parse(BYTES(name), BYTES(lua_tostring(L, -1)), &x)) {
             lua_pushnumber(L, x);
             lua_setfield(L, -3, fields[i]);
-            loading->b->version = SCRIPT_VERSION_PASSES;
         }
         lua_pop(L, 1);
     }
@@ -250,7 +249,7 @@ static bool check_param(lua_State *L, struct loading *loading, const char *name)
             "params.%s: type must be number, integer, boolean, string, list or map, not \"%s\"",
             name, type);
     if (number)
-        convert_units(L, loading, name);
+        convert_units(L, name);
     lua_getfield(L, -1, "default");
     lua_getfield(L, -2, "value");
     bool has_value = !lua_isnil(L, -1);
@@ -480,7 +479,6 @@ static int load_passes(lua_State *L)
         lua_getfield(L, -2, "given");
         if (!check_params(L, loading) || !add_policy(loading, &info))
             return luaL_error(L, "%s: in 'params': %s", info.file, loading->what);
-        loading->b->version = SCRIPT_VERSION_PASSES;
         lua_pop(L, 3);
     }
     return 0;
@@ -588,9 +586,7 @@ static bool configure_rules(lua_State *L, struct configuring *c)
         snprintf(why, sizeof why, ": there is no such rule");
         if (lua_isnil(L, -1) && !has_key(c->b->required, key))
             continue;
-        struct value *with_units = value_set_bytes(c->b->with_units, key);
-        value_put_map(with_units);
-        if (lua_isnil(L, -1) || !script_params_set(L, &c->params->items[i], with_units, why)) {
+        if (lua_isnil(L, -1) || !script_params_set(L, &c->params->items[i], why)) {
             snprintf(c->why, sizeof c->why, "%.*s%s", (int)key.len, (const char *)key.data, why);
             return false;
         }
@@ -615,8 +611,7 @@ static int configure_all(lua_State *L)
         lua_getglobal(L, "require");
         lua_pushstring(L, module);
         lua_call(L, 1, 1);
-        if (given != NULL &&
-            !script_params_set(L, given, value_set_map(c->b->with_units, module), why)) {
+        if (given != NULL && !script_params_set(L, given, why)) {
             snprintf(c->why, sizeof c->why, "%s%s", module, why);
             return 0;
         }
@@ -635,7 +630,6 @@ static err_t configure(struct script_bundle *b, const struct script_stop *stop,
                        const struct value *params, struct err *e)
 {
     struct configuring c = { .b = b, .params = params };
-    b->with_units = value_new(VALUE_MAP);
     err_t rc = params != NULL ? check_script_names(b, b->required, e) : ERR_OK;
     if (rc == ERR_OK)
         rc = script_state_run(b->state, stop, configure_all, &c, e);
@@ -870,7 +864,6 @@ void script_bundle_free(struct script_bundle *b)
     script_sources_release(b->sources);
     value_free(b->params);
     value_free(b->given);
-    value_free(b->with_units);
     buf_free(&b->rules);
     buf_free(&b->quota_files);
     free(b);

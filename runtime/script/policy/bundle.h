@@ -13,9 +13,6 @@
 #include "sources.h"
 #include "sandbox/state.h"
 
-/* Programs before this cluster version ignore the places of passes, and refuse parameters with units. */
-enum { SCRIPT_VERSION_PASSES = 6 };
-
 struct script_bundle {
     struct script_sources *sources;
     struct script_state *state;
@@ -33,10 +30,6 @@ struct script_bundle {
     /* The bundle only stands in for scripts that cannot be loaded: it has verbs and consoles, but its plans fail. */
     bool is_stand_in;
     bool was_judged; /* by its guards; only for the loop thread */
-    uint32_t
-        version; /* the cluster version that its files need, apart from fields of rules; 0: any */
-    /* script -> name -> true, for the numbers among the parameters that were set as texts like "10m" */
-    struct value *with_units;
     bool has_quotas;
     struct buf quota_files; /* for people: a line for each file of quotas/ */
     uint64_t rules_digest;  /* script_rules_digest() */

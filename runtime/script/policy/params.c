@@ -89,17 +89,15 @@ static const char *describe_value(const struct value *v, char *out, size_t size)
 }
 
 /* Sets the parameter to the value. False: the schema does not allow the value, and `why` says what it allows. */
-static bool set_one(lua_State *L, const char *name, const struct value *v, struct value *with_units,
+static bool set_one(lua_State *L, const char *name, const struct value *v,
                     char why[SCRIPT_PARAMS_WHY_MAX])
 {
     char type[16], doc[120], given[80], allowed[120];
     schema_text(L, "type", type, sizeof type);
     struct value amount = { .kind = VALUE_NUMBER };
     bool needs_unit = v->kind == VALUE_BYTES && strcmp(type, "string") != 0;
-    if (needs_unit && amount_parse(BYTES(name), buf_bytes(&v->bytes), &amount.number)) {
+    if (needs_unit && amount_parse(BYTES(name), buf_bytes(&v->bytes), &amount.number))
         v = &amount;
-        value_set_bool(with_units, name, true);
-    }
     if (!fits(L, type, v)) {
         snprintf(why, SCRIPT_PARAMS_WHY_MAX, ".%s: %s is not %s (%s)%s", name,
                  describe_value(v, given, sizeof given),
@@ -187,18 +185,17 @@ static void push_schema(lua_State *L, const char *name)
 
 /* Sets the parameter `name`. The table `params` is on top of the stack. False: `why` says what is wrong. */
 static bool set_named(lua_State *L, const char *name, const struct value *v,
-                      struct value *with_units, char why[SCRIPT_PARAMS_WHY_MAX])
+                      char why[SCRIPT_PARAMS_WHY_MAX])
 {
     push_schema(L, name);
-    bool exists = lua_istable(L, -1), ok = exists && set_one(L, name, v, with_units, why);
+    bool exists = lua_istable(L, -1), ok = exists && set_one(L, name, v, why);
     lua_pop(L, 1);
     if (!exists)
         describe_unknown(L, name, why);
     return ok;
 }
 
-bool script_params_set(lua_State *L, const struct value *given, struct value *with_units,
-                       char why[SCRIPT_PARAMS_WHY_MAX])
+bool script_params_set(lua_State *L, const struct value *given, char why[SCRIPT_PARAMS_WHY_MAX])
 {
     bool ok = true;
     lua_getfield(L, -1, "params");
@@ -206,7 +203,7 @@ bool script_params_set(lua_State *L, const struct value *given, struct value *wi
         char name[WORD_MAX];
         snprintf(name, sizeof name, "%.*s", (int)given->keys[i].len,
                  (const char *)given->keys[i].data);
-        ok = set_named(L, name, &given->items[i], with_units, why);
+        ok = set_named(L, name, &given->items[i], why);
     }
     lua_pop(L, 1);
     return ok;

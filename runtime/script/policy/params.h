@@ -18,10 +18,8 @@ enum { SCRIPT_PARAMS_WHY_MAX = 400 }; /* size of an error text, with the NUL */
 
 /* Sets the parameters of a script to the values in `given`, a map. On top of the stack is the table that the script
  * returns; its schema has been checked. False: one of the values is wrong, and the bundle must not be used. `why` then
- * has the error text, to which the caller adds the prefix "policy.params.<script>". Adds to the map `with_units` the
- * names whose texts have become numbers. May raise a Lua error. */
-bool script_params_set(lua_State *L, const struct value *given, struct value *with_units,
-                       char why[SCRIPT_PARAMS_WHY_MAX]);
+ * has the error text, to which the caller adds the prefix "policy.params.<script>". May raise a Lua error. */
+bool script_params_set(lua_State *L, const struct value *given, char why[SCRIPT_PARAMS_WHY_MAX]);
 /* Pushes a new table with the values of all parameters of a script. `module` is the stack index of the table that the
  * script returns, and must be positive. May raise a Lua error. */
 void script_params_push(lua_State *L, int module);

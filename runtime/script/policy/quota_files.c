@@ -3,7 +3,6 @@
 #include <stdio.h>
 
 #include "base/must.h"
-#include "pd/version.h"
 #include "sandbox/limit.h"
 #include "view_objects.h"
 
@@ -62,7 +61,6 @@ int script_quota_files_try(lua_State *L)
     struct script_bundle *b = lua_touserdata(L, 1);
     if (!b->has_quotas)
         return 0;
-    b->version = PD_VERSION_TENANTS;
     push_function(L, b->sources, "try");
     script_object_push_view(L);
     lua_call(L, 1, 0);

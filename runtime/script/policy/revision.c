@@ -10,7 +10,6 @@
 #include "host_int.h"
 #include "last_good.h"
 #include "pd/revisions.h"
-#include "pd/rules.h"
 #include "policy.h"
 
 /* Returns "rules.eu" for "rules.eu.zones". */
@@ -137,44 +136,16 @@ struct trial {
     struct script_build how;
     err_t rc;
     struct err e;
-    uint32_t version;
     struct value *content;
-    void (*done)(void *user, err_t rc, const char *why, uint32_t version);
+    void (*done)(void *user, err_t rc, const char *why);
     void *user;
 };
-
-/* Returns true if a parameter such as "split.max_bytes" is a number, and was set as a text. */
-static bool has_unit(const struct script_bundle *built, struct bytes param)
-{
-    const struct bytes script = script_of(param);
-    const struct value *names = params_of(built->with_units, script);
-    for (size_t i = 0; i < names->count; i++)
-        if (bytes_equal(buf_bytes(&names->keys[i]),
-                        bytes_from(param.data + script.len + 1, param.len - script.len - 1)))
-            return true;
-    return false;
-}
-
-/* Returns the cluster version that a revision needs, apart from fields of rules; 0: any. */
-static uint32_t version_of(const struct value *revision, const struct script_bundle *built)
-{
-    const struct value *set = value_get(revision, "params");
-    if (script_revision_is_pushed(revision) && built->version != 0)
-        return built->version;
-    if (value_get(set, "placement.leaders_per_min") != NULL)
-        return SCRIPT_VERSION_PASSES;
-    for (size_t i = 0; set != NULL && i < set->count; i++)
-        if (has_unit(built, buf_bytes(&set->keys[i])))
-            return SCRIPT_VERSION_PASSES;
-    return 0;
-}
 
 static void trial_run(struct script_task *task)
 {
     struct trial *t = container_of(task, struct trial, task);
     struct script_sources *sources = NULL;
     struct script_bundle *built = NULL;
-    struct pd_rules *rules = NULL;
     t->rc = script_revision_sources(&t->how, &sources, &t->e);
     if (t->rc == ERR_OK)
         t->rc = script_revision_build(&t->how, sources, &built, &t->e);
@@ -193,31 +164,24 @@ static void trial_run(struct script_task *task)
         bytes_equal(value_get_bytes(t->how.revision, "action", BYTES("")), BYTES("push")))
         t->rc = script_periodic_check(built->sources, &task->host->config.policy, &task->stop,
                                       /* report */ NULL, &t->e);
-    if (t->rc == ERR_OK)
-        t->version = version_of(t->how.revision, built);
-    if (t->rc == ERR_OK && pd_rules_read(buf_bytes(&built->rules), &rules, &t->e) == ERR_OK &&
-        rules != NULL && rules->version > t->version)
-        t->version = rules->version;
     if (t->rc == ERR_OK && t->content != NULL) {
         value_put_map(t->content);
         value_put_copy(value_set(t->content, "params"), built->given);
         script_sources_export(built->sources, value_set(t->content, "files"));
     }
-    pd_rules_free(rules);
     script_bundle_free(built);
 }
 
 static void trial_done(struct script_task *task)
 {
     struct trial *t = container_of(task, struct trial, task);
-    t->done(t->user, t->rc, t->e.msg, t->version);
+    t->done(t->user, t->rc, t->e.msg);
     free(t);
 }
 
 void script_host_try_revision(struct script_host *host, const struct value *revision,
                               struct value *content,
-                              void (*done)(void *user, err_t rc, const char *why, uint32_t version),
-                              void *user)
+                              void (*done)(void *user, err_t rc, const char *why), void *user)
 {
     struct trial *t = must_calloc(1, sizeof *t);
     *t = (struct trial){ .task = { .run = trial_run, .done = trial_done },

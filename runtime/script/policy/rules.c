@@ -111,11 +111,9 @@ int script_rules_try(lua_State *L)
         return 0;
     push_function(L, "try");
     script_object_push_view(L);
-    lua_call(L, 1, 2);
-    if (lua_isstring(L, -2))
-        snprintf(b->warning, sizeof b->warning, "%s", lua_tostring(L, -2));
-    if (lua_toboolean(L, -1))
-        b->version = SCRIPT_VERSION_PASSES;
+    lua_call(L, 1, 1);
+    if (lua_isstring(L, -1))
+        snprintf(b->warning, sizeof b->warning, "%s", lua_tostring(L, -1));
     return 0;
 }
 

@@ -1,5 +1,6 @@
 /* A small made-up view for the dry run of a new bundle. It has an example of everything that policies decide about. */
 #include "view.h"
+#include "pd/version.h"
 
 /* the labels of a store */
 #define LABELS(zone_name, host_name)                                                               \
@@ -135,7 +136,7 @@ err_t script_view_sample(struct view **ret)
                                   .regions = regions,
                                   .region_count = 6,
                                   .session_ms = 60000,
-                                  .cluster_version = 2,
+                                  .cluster_version = PD_VERSION_FLOOR,
                                   .max_down_ms = 300000,
                                   .namespaces = namespaces,
                                   .namespace_count = 1 };

@@ -16,8 +16,8 @@
 /* All replicas must have the same limit, so that they refuse the same namespace. Dropped namespaces count only for the
  * second limit. It bounds the list that stores get, and keeps ids below those after a recovery (node/namespaces.c). */
 enum { NAMESPACES_MAX = 1000, NAMESPACES_EVER_MAX = 60000 };
-/* Before cluster version 7 the second limit is lower, so no leader proposes an id whose low 16 bits reach LATE_ID.
- * With such an id a leader tells the replicas that the higher limit applies. */
+/* Old log entries were applied with a lower second limit, and have no id whose low 16 bits reach LATE_ID. With such an
+ * id a leader tells the replicas that the higher limit applies. */
 enum { NAMESPACES_EARLY_MAX = 10000, NAMESPACES_LATE_ID = NAMESPACES_EARLY_MAX + 2 };
 
 struct namespaces;

@@ -105,7 +105,7 @@ void results_key(uint64_t region, uint64_t stamp, uint8_t out[RESULTS_KEY])
 
 size_t results_weight_of_parts(uint32_t total)
 {
-    return total < TXN_OLD_REPLY_MAX ? total : TXN_OLD_REPLY_MAX;
+    return total < TXN_WHOLE_REPLY_MAX ? total : TXN_WHOLE_REPLY_MAX;
 }
 
 static size_t weight_of(const struct row *row)
@@ -309,7 +309,7 @@ static err_t read_parts(struct results *r, const struct heap *pins, const struct
         ret->version = last->total;
         return part != NULL ? read_row(r, part, client, seq, bytes_max, ret, e) : ERR_OK;
     }
-    if (last->total > TXN_OLD_REPLY_MAX)
+    if (last->total > TXN_WHOLE_REPLY_MAX)
         return ERR_OK;
     ret->no_room = last->total > bytes_max;
     if (!ret->no_room)

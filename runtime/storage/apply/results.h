@@ -86,7 +86,7 @@ bool results_range(const struct results *r, uint64_t newest, uint8_t start[RESUL
 MUST_USE err_t results_copy(struct results *r, struct results *from, struct err *e);
 /* Sets the value of `ret`, if there is such a result; or `no_room`, if it has more than `bytes_max`. Of a result in
  * parts it reads only the one at `*offset`, and sets `version` to the size of all. `offset` NULL: it reads all, unless
- * they exceed TXN_OLD_REPLY_MAX. */
+ * they exceed TXN_WHOLE_REPLY_MAX. */
 MUST_USE err_t results_find(struct results *r, const struct heap *pins, uint64_t client,
                             uint64_t seq, const uint64_t *offset, size_t bytes_max,
                             struct storage_result *ret, struct err *e);

@@ -8,9 +8,8 @@
 #include "store/store_int.h"
 
 enum {
-    DURABLE_VERSION = 7, /* earlier programs would apply entries without noting their changes */
-    BLOCKS = 64,         /* within a small limit */
-    SYNC_BLOCKS = 8,     /* in memory, from which on a sync is due */
+    BLOCKS = 64,     /* within a small limit */
+    SYNC_BLOCKS = 8, /* in memory, from which on a sync is due */
     NOTES_BYTES_MAX = 128 << 10,
 };
 
@@ -63,16 +62,14 @@ void changes_drop_oldest(struct changes *c)
 
 bool changes_want_directory(const struct storage *store)
 {
-    return store->changes.policy.is_on && store->min_version >= DURABLE_VERSION;
+    return store->changes.policy.is_on;
 }
 
-/* The block cache lends the memory (store_space.c). Before the upgrade is final, it is as large as in release 0.6. */
+/* The block cache lends the memory (store_space.c). */
 static uint64_t memory_limit(const struct storage *store)
 {
     const struct storage_changes_policy *p = &store->changes.policy;
     uint64_t lent = store->config.engine_config.block_cache_bytes / ENGINE_LENDS;
-    if (store->min_version < DURABLE_VERSION)
-        return p->buffer_bytes;
     return u64_min(p->bytes_max, lent != 0 ? u64_min(lent, p->buffer_bytes) : p->buffer_bytes);
 }
 

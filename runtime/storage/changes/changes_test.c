@@ -419,25 +419,4 @@ TEST(changes_of_a_pause_in_keeping_are_below_the_floor)
     fixture_free(&f);
 }
 
-TEST(a_directory_of_release_0_6_gets_no_files_until_the_upgrade_is_final)
-{
-    struct fixture f = fixture_new(1);
-    struct storage_ident ident = {
-        .cluster_id = { 1 }, .store_id = 7, .incarnation = 1, .min_version = 6
-    };
-    struct err e = { 0 };
-    CHECK_OK(storage_init(f.env, &f.config, &ident, NULL, &e), e);
-    fixture_reopen(&f);
-    storage_changes_set_policy(f.store, &waiting);
-    put(&f, 0, 40);
-    CHECK_OK(storage_make_durable(f.store, &e), e);
-    CHECK(!has_directory(&f) && !f.store->changes.has_rows);
-    check_kept(&f, 0, 40);
-    CHECK_OK(storage_require_version(f.store, 7, &e), e);
-    put(&f, 40, 200);
-    restart(&f, SIM_CRASH_LOSE);
-    check_kept(&f, 0, 200);
-    fixture_free(&f);
-}
-
 TEST_MAIN()

@@ -8,8 +8,7 @@
  *    count as durable (guard.h), so the log keeps its entry. The applied indexes of the file may be much older than
  *    the log; all entries between them are ordinary ones.
  * 2. After a clean stop the copy is exact, so the rows of the engine are still of use. But the engine must show that
- *    it has the last batch: with a manifest that is cut off, its rows are older than these applied indexes.
- * 3. Earlier releases would let the file become outdated, so it needs cluster version 6. */
+ *    it has the last batch: with a manifest that is cut off, its rows are older than these applied indexes. */
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/must.h"
@@ -17,7 +16,7 @@
 #include "storage/damage.h"
 #include "store/store_int.h"
 
-enum { CRC_BYTES = 4, FILE_BYTES_MAX = 1 << 30, FIRST_VERSION = 6 };
+enum { CRC_BYTES = 4, FILE_BYTES_MAX = 1 << 30 };
 
 err_t store_read_metas(struct storage *store, struct engine *old, struct saved_metas *ret,
                        struct err *e)
@@ -126,7 +125,7 @@ static err_t save_metas(struct storage *store, bool is_exact, struct err *e)
 {
     struct guard *guard = &store->guard;
     struct engine_iter *iter;
-    if (store->config.has_other_replicas == NULL || store->min_version < FIRST_VERSION ||
+    if (store->config.has_other_replicas == NULL ||
         (store->has_saved_metas && guard->unsaved == 0 && !is_exact))
         return ERR_OK;
     store_stage_enter_last(&store->applying);

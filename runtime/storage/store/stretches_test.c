@@ -64,7 +64,7 @@ static void run(struct bench *b, enum txn_step_kind kind, enum txn_write_kind wr
     while (from < to) {
         struct command c = { .namespace_id = NS };
         buf_clear(&ops);
-        for (unsigned n = 0; n < TXN_OLD_OPS_MAX && from < to; n++)
+        for (unsigned n = 0; n < TXN_OVERDUE_KEYS_MAX && from < to; n++)
             txn_put_op(&ops, &(struct txn_op){ .key = key_of(from++, room), .write = write });
         struct txn_step step = { .kind = kind,
                                  .retention_s = 1,

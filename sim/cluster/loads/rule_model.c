@@ -5,7 +5,6 @@
 
 #include "base/must.h"
 #include "pd/check_proposal.h"
-#include "pd/version.h"
 #include "region/meta.h"
 
 static const char *const duties[PD_DUTIES] = { "voter", "learner", "leader" };
@@ -185,7 +184,6 @@ struct value *model_tree(const struct model_table *t)
     bool isolates = false;
     value_set_u64(tree, "number", t->number);
     value_set_u64(tree, "digest", t->digest);
-    value_set_number(tree, "version", PD_VERSION_COUNTS);
     value_put_bytes(value_set(tree, "usable"), bytes_from(t->usable, t->store_count));
     value_set_number(tree, "namespaces", (double)t->number);
     value_put_bytes(value_set(tree, "places"), bytes_from(t->places, t->place_count));

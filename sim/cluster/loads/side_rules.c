@@ -15,7 +15,6 @@
 #include "pd/consent.h"
 #include "pd/dry_run.h"
 #include "pd/revisions.h"
-#include "pd/version.h"
 #include "region/region.h"
 #include "rule_model.h"
 #include "storage/log.h"
@@ -262,7 +261,7 @@ static enum fate fate_of(const struct rules *s, struct pd *pd, const struct pd_v
         is_one_up |= strcmp(v->state, "up") == 0;
         have_all_reported &= v->capacity_bytes != 0 || strcmp(v->state, "down") == 0;
     }
-    if (pd_check_version(pd, PD_VERSION_RULES, &(struct err){ 0 }) != ERR_OK)
+    if (!pd_is_leader(pd))
         return REFUSED;
     if (is_adopted || t->digest == old->digest)
         return ACCEPTED;

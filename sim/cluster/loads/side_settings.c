@@ -15,7 +15,6 @@
 #include "pd/pd.h"
 #include "pd/revoked.h"
 #include "pd/tokens.h"
-#include "pd/version.h"
 
 enum { SETTINGS_MAX = 200, FLAGS_MAX = 8 };
 
@@ -73,7 +72,7 @@ static err_t decide(struct pd *pd, struct setting *x)
     if (pd_propose(pd, &(struct pd_proposal){ .kind = PD_MERGE }, x->name, &e) == ERR_NOT_LEADER)
         return ERR_NOT_LEADER;
     x->id = pd_decision(pd, 0)->id;
-    return pd_check_version(pd, PD_VERSION_DECISIONS, &e);
+    return ERR_OK;
 }
 
 /* Also returns true if there are so many newer decisions that this one may have made room for them. */

@@ -19,7 +19,6 @@ enum { STORES = 3, GATEWAY = STORES };
 
 static struct sim_cluster *cluster;
 static struct arena arena;
-static uint32_t next_version; /* of the next cluster that starts; 0: the newest */
 
 /* ---- Faults of one step ---------------------------------------------------------------------- */
 
@@ -195,9 +194,8 @@ static inline void start_with_segments(uint64_t segment_bytes)
     unsigned first, second;
     trap = (struct trap){ 0 };
     arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
-    cluster = sim_cluster_new(&(struct sim_cluster_config){
-        .seed = 1, .nodes = STORES + 1, .joiners = 1, .clients = 1, .version = next_version });
-    next_version = 0;
+    cluster = sim_cluster_new(
+        &(struct sim_cluster_config){ .seed = 1, .nodes = STORES + 1, .joiners = 1, .clients = 1 });
     strcpy(sim_cluster_node_config(cluster, GATEWAY)->role, "gateway");
     for (unsigned i = 0; i < STORES && segment_bytes != 0; i++)
         sim_cluster_node_config(cluster, i)->storage.segment_bytes = segment_bytes;

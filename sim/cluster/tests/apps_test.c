@@ -10,7 +10,6 @@
 #include "command.h"
 #include "pd/heartbeat.h"
 #include "pd/revisions.h"
-#include "pd/version.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "storage/apps.h"
@@ -18,8 +17,7 @@
 #include "testing/no_relays.inc"
 
 enum { STORES = 4, GATEWAY = STORES };
-enum { LEASES_ONLY = PD_VERSION_REGION_APPS - 1 }; /* a cluster version */
-#define FIRST_KEY bytes_from("\0\0\0\2", 4)        /* of namespace NS */
+#define FIRST_KEY bytes_from("\0\0\0\2", 4) /* of namespace NS */
 
 /* Runs a command on the gateway, and returns its result, which the caller frees. NULL: it has failed. */
 static struct value *try_command(struct sim_cluster *c, const char *name, const char *json)
@@ -104,10 +102,10 @@ static int call(struct sim_cluster *c, uint64_t timeout_ns)
 }
 
 /* Gives the namespace a region of its own, of which the PD leader has no replica. */
-static struct sim_cluster *start_at(uint32_t version, uint64_t seed, unsigned *leader)
+static struct sim_cluster *start(uint64_t seed, unsigned *leader)
 {
     struct sim_cluster *c = sim_cluster_new(&(struct sim_cluster_config){
-        .seed = seed, .nodes = STORES + 1, .joiners = 1, .clients = 1, .version = version });
+        .seed = seed, .nodes = STORES + 1, .joiners = 1, .clients = 1 });
     struct region_info region;
     strcpy(sim_cluster_node_config(c, GATEWAY)->role, "gateway");
     start_nodes(c, "txn:30");
@@ -129,11 +127,6 @@ static struct sim_cluster *start_at(uint32_t version, uint64_t seed, unsigned *l
     }
     CHECK(replicas_find_leader(c, FIRST_KEY, leader));
     return c;
-}
-
-static struct sim_cluster *start(uint64_t seed, unsigned *leader)
-{
-    return start_at(/* the newest version */ 0, seed, leader);
 }
 
 /* The store goes on leading its region. */
@@ -161,39 +154,6 @@ TEST(a_push_fails_no_call_and_no_old_code_runs_after_it)
         for (unsigned i = 0; i < 20; i++)
             CHECK(end_call(c, &during[i]) >= (int)revision - 1);
     }
-    sim_cluster_free(c);
-}
-
-TEST(a_store_that_is_cut_off_stops_calls_before_a_push_can_end_without_it)
-{
-    unsigned leader, still;
-    struct sim_cluster *c = start_at(LEASES_ONLY, 2, &leader);
-    push(c, 1);
-    CHECK_EQ(wait_for_stores(c, 1), STORES);
-    cut_from_pd_leader(c, leader);
-    sim_cluster_run(c, 5 * SECOND);
-    CHECK_EQ(call(c, SECOND), 1);
-    push(c, 2);
-    CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
-    CHECK(call(c, SECOND) < 0);
-    CHECK(replicas_find_leader(c, FIRST_KEY, &still) && still == leader);
-    sim_cluster_restore_links(c);
-    CHECK_EQ(call(c, 10 * SECOND), 2);
-    sim_cluster_free(c);
-}
-
-TEST(a_store_that_has_missed_the_first_push_does_not_deny_the_app)
-{
-    unsigned leader;
-    struct call waiting;
-    struct sim_cluster *c = start_at(LEASES_ONLY, 3, &leader);
-    cut_from_pd_leader(c, leader);
-    push(c, 1);
-    CHECK_EQ(wait_for_stores(c, 1), STORES - 1);
-    begin_call(c, &waiting, 20 * SECOND);
-    sim_cluster_run(c, 3 * SECOND);
-    sim_cluster_restore_links(c);
-    CHECK_EQ(end_call(c, &waiting), 1);
     sim_cluster_free(c);
 }
 
@@ -282,28 +242,6 @@ struct pd_heartbeat __wrap_node_reports_store(const struct node *n)
     return head;
 }
 
-TEST(a_heartbeat_that_reports_a_hung_disk_renews_no_revision)
-{
-    unsigned leader;
-    struct sim_cluster *c = start_at(LEASES_ONLY, 7, &leader);
-    push(c, 1);
-    CHECK_EQ(wait_for_stores(c, 1), STORES);
-    recovering = sim_cluster_node(c, leader);
-    sim_cluster_run(c, 11 * SECOND);
-    held.node = sim_cluster_node(c, leader); /* so that it cannot fetch revision 2 by chance */
-    held.request = NULL;
-    push(c, 2);
-    CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
-    CHECK(call(c, SECOND) != 1);
-    held.node = NULL;
-    recovering = NULL;
-    if (held.request != NULL)
-        __real_node_cluster_run(sim_cluster_node(c, leader), "app.export", held.arguments,
-                                held.request);
-    CHECK_EQ(call(c, 10 * SECOND), 2);
-    sim_cluster_free(c);
-}
-
 /* Cuts a majority of the namespace's region from the other stores, which have that of region 1. Returns a bit for each
  * of its two stores. */
 static unsigned cut_from_region_1(struct sim_cluster *c)
@@ -389,15 +327,43 @@ static int call_at(struct sim_cluster *c, unsigned node)
     return end_call(c, &x);
 }
 
+static void push_without_keys(struct sim_cluster *c)
+{
+    value_free(
+        try_command(c, "app.push",
+                    "{\"namespace\":\"tested\",\"files\":[{\"name\":\"procedures/number.lua\","
+                    "\"text\":\"return function() return 1 end\"}]}"));
+}
+
+TEST(a_heartbeat_that_reports_a_hung_disk_renews_no_revision)
+{
+    unsigned leader, follower = 0;
+    struct sim_cluster *c = start(7, &leader);
+    while (follower == leader || follower == wait_for_leader(c))
+        follower++;
+    push_without_keys(c);
+    CHECK_EQ(wait_for_stores(c, 1), STORES);
+    recovering = sim_cluster_node(c, follower);
+    sim_cluster_run(c, 11 * SECOND);
+    held.node = sim_cluster_node(c, follower); /* so that it cannot fetch revision 2 by chance */
+    held.request = NULL;
+    push(c, 2);
+    CHECK_EQ(wait_for_stores(c, 2), STORES - 1);
+    CHECK_EQ(call_at(c, follower), 2);
+    held.node = NULL;
+    recovering = NULL;
+    if (held.request != NULL)
+        __real_node_cluster_run(sim_cluster_node(c, follower), "app.export", held.arguments,
+                                held.request);
+    sim_cluster_free(c);
+}
+
 TEST(a_store_that_has_missed_a_push_answers_no_call_without_keys_from_old_code)
 {
     unsigned leader;
     struct sim_cluster *c = start(9, &leader);
     unsigned missing = wait_for_leader(c); /* it has no replica of the namespace */
-    value_free(
-        try_command(c, "app.push",
-                    "{\"namespace\":\"tested\",\"files\":[{\"name\":\"procedures/number.lua\","
-                    "\"text\":\"return function() return 1 end\"}]}"));
+    push_without_keys(c);
     CHECK_EQ(wait_for_stores(c, 1), STORES);
     for (unsigned node = 0; node <= GATEWAY; node++) {
         if (node != missing) {
@@ -496,10 +462,7 @@ TEST(a_revision_that_is_missing_for_a_moment_lets_no_old_code_run)
     struct sim_cluster *c = start(11, &leader);
     while (missing == leader || missing == wait_for_leader(c))
         missing++;
-    value_free(
-        try_command(c, "app.push",
-                    "{\"namespace\":\"tested\",\"files\":[{\"name\":\"procedures/number.lua\","
-                    "\"text\":\"return function() return 1 end\"}]}"));
+    push_without_keys(c);
     CHECK_EQ(wait_for_stores(c, 1), STORES);
     cut_from_pd_leader(c, missing);
     push(c, 2);

@@ -556,28 +556,6 @@ TEST(late_duplicates_of_restored_rows_do_not_replace_newer_values)
     sim_cluster_free(r.c);
 }
 
-/* One store has sent no heartbeat yet, so its software version is unknown. An earlier version would stop at a log
- * entry with a restored row. So the cluster must refuse restored rows until that store has returned, even if the client
- * has skipped the request RestoreBegin. */
-TEST(restored_rows_are_refused_until_the_cluster_has_their_version)
-{
-    struct sim_cluster_config config = { .seed = 5, .nodes = NODES, .clients = 2 * NODES };
-    struct run r = { .c = sim_cluster_new(&config) };
-    struct err e = { 0 };
-    sim_cluster_keep_down(r.c, NODES - 1);
-    for (unsigned i = 0; i < NODES; i++)
-        CHECK_OK(sim_cluster_start(r.c, i, &e), e);
-    sim_cluster_run(r.c, SECOND / 2); /* less than an election timeout */
-    sim_cluster_crash(r.c, NODES - 1, SIM_CRASH_KILL, /* max_ns */ 0);
-    sim_cluster_run(r.c, 10 * SECOND);
-    CHECK_EQ(restore_raw(&r, "k", "restored", /* number */ 1), ERR_SERVER_IS_BUSY);
-    sim_cluster_allow_restart(r.c, NODES - 1);
-    CHECK_OK(sim_cluster_start(r.c, NODES - 1, &e), e);
-    sim_cluster_run(r.c, 10 * SECOND);
-    CHECK_EQ(restore_raw(&r, "k", "restored", /* number */ 1), ERR_OK);
-    sim_cluster_free(r.c);
-}
-
 /* Crashes all nodes that have a replica of the region of key "e", except one. Returns the surviving node. */
 static unsigned crash_all_replicas_but_one(struct run *r)
 {

@@ -1,5 +1,4 @@
 /* Calls of procedures at moments that random runs seldom hit, or where they cannot tell a right result. */
-#include "pd/version.h"
 
 #include "testing/calls_fixture.inc"
 
@@ -86,7 +85,7 @@ TEST(repeat_gets_its_result_after_a_push_has_made_the_procedure_read_only)
     end_with("c=1 d=1 z=1 ");
 }
 
-TEST(fields_of_a_duplicate_are_recorded_once_all_nodes_know_them)
+TEST(fields_of_a_duplicate_are_recorded)
 {
     static const char *const files[][2] = {
         { "procedures/join.lua", "return function(tx, key)\n"
@@ -94,22 +93,19 @@ TEST(fields_of_a_duplicate_are_recorded_once_all_nodes_know_them)
                                  "  error { message = 'taken', duplicate = 'users.email' }\n"
                                  "end" },
     };
-    for (unsigned is_old = 0; is_old < 2; is_old++) {
-        next_version = PD_VERSION_DUPLICATES - is_old;
-        start();
-        push(files, 1);
-        /* in one region, and over two */
-        PbCallRequest *calls[] = { request("join", "y", 1), request("join", "c", 2) };
-        for (size_t i = 0; i < 4; i++) {
-            PbCallRequest *q = calls[i % 2];
-            const PbCallResponse *m =
-                PB_DECODE(CallResponse, wait_for(begin(NET_CALL, q)), &arena, NULL);
-            CHECK(bytes_equal(from_pb(m->status->message), BYTES("procedures/join.lua:3: taken")));
-            CHECK_EQ(m->result.len == 0, is_old && q->is_repeat);
-            q->home_is_final = q->is_repeat = true;
-        }
-        end_with("");
+    start();
+    push(files, 1);
+    /* in one region, and over two */
+    PbCallRequest *calls[] = { request("join", "y", 1), request("join", "c", 2) };
+    for (size_t i = 0; i < 4; i++) {
+        PbCallRequest *q = calls[i % 2];
+        const PbCallResponse *m =
+            PB_DECODE(CallResponse, wait_for(begin(NET_CALL, q)), &arena, NULL);
+        CHECK(bytes_equal(from_pb(m->status->message), BYTES("procedures/join.lua:3: taken")));
+        CHECK(m->result.len > 0);
+        q->home_is_final = q->is_repeat = true;
     }
+    end_with("");
 }
 
 /* The entry of this call is not applied for two seconds. */
@@ -400,7 +396,7 @@ TEST(call_over_regions_runs_again_if_an_expiry_that_it_has_read_is_extended)
     end_with("c=1 z=1 ");
 }
 
-static void read_expiry_of_stuck_key(void)
+TEST(call_waits_for_the_expiry_of_a_stuck_key)
 {
     start_with_app();
     outage = (struct outage){ .is_on = true, .kind = TXN_FINISH };
@@ -417,17 +413,6 @@ static void read_expiry_of_stuck_key(void)
     CHECK_RESULT(early, expiry);
     CHECK_RESULT(looked, "1");
     end_with("c=1 d=1 y=1 z=1 ");
-}
-
-TEST(call_waits_for_the_expiry_of_a_stuck_key)
-{
-    read_expiry_of_stuck_key();
-}
-
-TEST(call_waits_for_the_expiry_of_a_stuck_key_before_an_upgrade_is_finalized)
-{
-    next_version = 4;
-    read_expiry_of_stuck_key();
 }
 
 TEST(call_over_regions_checks_its_keys_without_the_log)

@@ -1,6 +1,5 @@
 /* Replies of Redis that reach the client's node in parts, and the limit on which two nodes agree. */
 #include "base/container.h"
-#include "pd/version.h"
 #include "txn/limits.h"
 
 #include "testing/txn_fixture.inc"
@@ -29,11 +28,11 @@ void __wrap_procedure_handle_download(void *self, const struct node_call *call)
         __real_procedure_handle_download(self, call);
 }
 
-static void start_redis(uint32_t version, uint64_t memory_mib, uint64_t redis_mib)
+static void start_redis(uint64_t memory_mib, uint64_t redis_mib)
 {
     arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
-    cluster = sim_cluster_new(&(struct sim_cluster_config){
-        .seed = 1, .nodes = STORES, .clients = 1, .redis = true, .version = version });
+    cluster = sim_cluster_new(
+        &(struct sim_cluster_config){ .seed = 1, .nodes = STORES, .clients = 1, .redis = true });
     for (unsigned i = 0; i < STORES; i++) {
         struct config *config = sim_cluster_node_config(cluster, i);
         struct txn_limits *limits = sim_cluster_txn_limits(cluster, i);
@@ -56,7 +55,7 @@ static void end(void)
 
 static struct sent *begin_download(const char *command)
 {
-    start_redis(0, 512, 0);
+    start_redis(512, 0);
     struct sent *call = send_to(front, command);
     for (int i = 0; i < 100000 && parts < 2; i++)
         sim_cluster_run(cluster, MS / 100);
@@ -131,7 +130,7 @@ TEST(either_node_can_stop_during_a_download)
 
 TEST(download_is_kept_while_it_waits_for_memory)
 {
-    start_redis(0, 256, 64);
+    start_redis(256, 64);
     struct txn_limits *limits = sim_cluster_txn_limits(cluster, leader);
     limits->reply.keep_s = 1;
     struct sent *first = send_to(front, UNRECORDED(11000000));
@@ -143,23 +142,19 @@ TEST(download_is_kept_while_it_waits_for_memory)
     end();
 }
 
-TEST(reply_is_limited_by_both_nodes_and_by_the_cluster_version)
+TEST(reply_is_limited_by_both_nodes)
 {
     static const struct {
-        unsigned version, memory_mib, redis_mib, reply_mib;
-    } cases[] = { { 0, 8192, 0, 128 },
-                  { 0, 4096, 80, 20 },
-                  { 0, 1024, 512, 32 },
-                  { 0, 256, 0, 15 },
-                  { PD_VERSION_DOWNLOADS - 1, 4096, 0, 15 } };
+        unsigned memory_mib, redis_mib, reply_mib;
+    } cases[] = { { 8192, 0, 128 }, { 4096, 80, 20 }, { 1024, 512, 32 }, { 256, 0, 15 } };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         char limit[64];
         snprintf(limit, sizeof limit, "at most %u bytes", cases[i].reply_mib << 20);
-        start_redis(cases[i].version, cases[i].memory_mib, cases[i].redis_mib);
+        start_redis(cases[i].memory_mib, cases[i].redis_mib);
         CHECK_REPLY(send_to(front, "SETBIT b 4000000000 1\n"), ":0");
         CHECK(strstr(reply_of(send_to(front, "GET b\n")), limit) != NULL);
         CHECK_REPLY(send_to(front, COUNT), "+1" TEXT);
-        CHECK_EQ(parts > 0, cases[i].version == 0);
+        CHECK(parts > 0);
         end();
     }
 }

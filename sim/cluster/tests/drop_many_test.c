@@ -2,7 +2,6 @@
 #include "sim_cluster/cluster.h"
 
 #include "backup/row.h"
-#include "pd/version.h"
 #include "proto/backuppb.h"
 #include "proto/pdpb.h"
 #include "storage/namespaces.h"
@@ -52,19 +51,11 @@ static err_t create(const char *name)
                          PB(CreateNamespaceRequest, .name = PB_TEXT(name), .forward = true)));
 }
 
-TEST(the_limit_of_namespaces_rises_with_the_cluster_version)
+TEST(namespaces_are_created_beyond_the_early_limit_up_to_the_last_one)
 {
-    struct pd_finalization upgrade = { 0 };
-    next_version = PD_VERSION_LATE_IDS - 1;
     start();
     use_ids(NAMESPACES_EARLY_MAX);
     CHECK_EQ(create("early"), ERR_OK);
-    CHECK_EQ(create("late"), ERR_RESOURCE_EXHAUSTED);
-    for (int i = 0; i < 30 && upgrade.version < PD_VERSION_LATE_IDS; i++) {
-        must(pd_finalize(node_pd(sim_cluster_node(cluster, wait_for_leader(cluster))), &upgrade,
-                         NULL));
-        sim_cluster_run(cluster, 2 * SECOND);
-    }
     CHECK_EQ(create("late"), ERR_OK);
     use_ids(NAMESPACES_EVER_MAX + 1); /* one id was skipped */
     CHECK_EQ(create("last"), ERR_OK);

@@ -3,7 +3,6 @@
 
 #include "base/msgpack.h"
 #include "net/rpc.h"
-#include "pd/version.h"
 #include "script/app.h"
 #include "txn/limits.h"
 
@@ -28,12 +27,12 @@ void __wrap_node_calls_ask(struct node_calls *calls, const struct net_request *r
 }
 
 /* `room_kib` 0: the default. */
-static void start_redis(uint32_t version, uint32_t room_kib)
+static void start_redis(uint32_t room_kib)
 {
     trap = (struct trap){ 0 };
     arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
-    cluster = sim_cluster_new(&(struct sim_cluster_config){
-        .seed = 1, .nodes = STORES + 1, .joiners = 1, .clients = 1, .version = version });
+    cluster = sim_cluster_new(
+        &(struct sim_cluster_config){ .seed = 1, .nodes = STORES + 1, .joiners = 1, .clients = 1 });
     strcpy(sim_cluster_node_config(cluster, GATEWAY)->role, "gateway");
     for (unsigned i = 0; i < STORES; i++) {
         sim_cluster_node_config(cluster, i)->storage.segment_bytes = 4 << 20;
@@ -130,7 +129,7 @@ TEST(repeat_gets_a_large_reply_from_the_next_leader)
 {
     static const size_t sizes[] = { 100000, 3000000, 14 << 20 };
     PbCallRequest *calls[3];
-    start_redis(0, 0);
+    start_redis(0);
     for (unsigned i = 0; i < 3; i++)
         check_reply(send(calls[i] = request(i + 1, sizes[i])), i + 1, sizes[i]);
     fail_leader();
@@ -140,43 +139,12 @@ TEST(repeat_gets_a_large_reply_from_the_next_leader)
     end();
 }
 
-/* Returns the reply to a BITFIELD that counts. */
-static struct bytes count_bits(bool has_number)
-{
-    static const char *const words[] = { "bitfield", "c", "incrby", "u8", "0", "1" };
-    struct buf arguments = { 0 };
-    struct msgpack_writer w = { .out = &arguments };
-    struct msgpack_token list, reply;
-    PbCallRequest *q = request(1, 0);
-    msgpack_put_list(&w, 2);
-    msgpack_put_nil(&w);
-    msgpack_put_list(&w, 6);
-    for (unsigned i = 0; i < 6; i++)
-        msgpack_put_str(&w, BYTES(words[i]));
-    q->arguments = pb_copy(&arena, buf_bytes(&arguments));
-    buf_free(&arguments);
-    if (!has_number)
-        q->context->client_id = q->context->seq = q->context->answered = 0;
-    const PbCallResponse *m = PB_DECODE(CallResponse, wait_for(send(q)), &arena, NULL);
-    struct bytes result = from_pb(m->result);
-    CHECK(msgpack_next(&result, &list) && msgpack_next(&result, &reply));
-    return reply.bytes;
-}
-
-TEST(write_that_release_4_takes_for_a_read_is_refused)
-{
-    start_redis(0, 0);
-    CHECK(bytes_starts_with(count_bits(false), BYTES("-ERR BITFIELD is not supported on a node")));
-    CHECK(bytes_equal(count_bits(true), BYTES("*1\r\n:1\r\n")));
-    end();
-}
-
 TEST(repeats_get_more_replies_than_a_region_keeps_beyond_their_time)
 {
     enum { CALLS = 300, BYTES_EACH = 60000 };
     PbCallRequest *calls[CALLS];
     struct bytes *responses[CALLS];
-    start_redis(0, 0);
+    start_redis(0);
     for (unsigned i = 0; i < CALLS; i++)
         check_reply(send(calls[i] = request(i + 1, BYTES_EACH)), i + 1, BYTES_EACH);
     fail_leader();
@@ -189,7 +157,7 @@ TEST(repeats_get_more_replies_than_a_region_keeps_beyond_their_time)
 
 TEST(call_takes_effect_once_if_its_leader_fails_between_the_parts_and_the_decision)
 {
-    start_redis(0, 0);
+    start_redis(0);
     PbCallRequest *q = request(1, 3000000);
     trap = (struct trap){ .kind = TXN_REPLY, .key = "c", .after_apply = true };
     send(q);
@@ -209,7 +177,7 @@ TEST(call_without_room_does_nothing_until_a_reply_is_acknowledged_or_old)
 {
     static const size_t sizes[] = { 600000, 1200000 };
     for (const size_t *size = sizes; size < sizes + 2; size++) {
-        start_redis(0, (uint32_t)(*size * 3 / 2 >> 10));
+        start_redis((uint32_t)(*size * 3 / 2 >> 10));
         check_reply(send(request(1, *size)), 1, *size);
         PbCallRequest *q = request(2, *size);
         struct bytes *refused = send(q), *small = send(request(3, 1));
@@ -222,15 +190,6 @@ TEST(call_without_room_does_nothing_until_a_reply_is_acknowledged_or_old)
         check_reply(send(q), 4, *size);
         end();
     }
-}
-
-TEST(large_reply_is_not_kept_before_the_upgrade_is_final)
-{
-    start_redis(PD_VERSION_LARGE_CALLS - 1, 0);
-    PbCallRequest *q = request(1, 100000);
-    check_reply(send(q), 1, 100000);
-    CHECK_EQ(code_of(send(q)), ERR_RESULT_LOST);
-    end();
 }
 
 TEST_MAIN()

@@ -2,20 +2,10 @@
 #include "sim_cluster/cluster.h"
 
 #include "base/duration.h"
-#include "base/must.h"
-#include "base/pb.h"
 #include "base/test.h"
-#include "fields/kvrpc.h"
-#include "net/method.h"
-#include "net/status.h"
 #include "pd/version.h"
 #include "command.h"
-#include "region/region.h"
-#include "sim_cluster/replicas.h"
 #include "storage/store.h"
-#include "txn/row.h"
-
-#include "testing/namespace_fixture.inc"
 
 /* nodes: LATE is an initial store that stops before the first election; JOINER joins meanwhile */
 enum { LATE = 2, JOINER = 3, NODES };
@@ -80,63 +70,6 @@ TEST(commands_wait_out_the_first_start)
             CHECK_EQ(run_at_the_start(nodes, delay, "namespace.drop"), ERR_NOT_FOUND);
             CHECK_EQ(run_at_the_start(nodes, delay, "policy.resume"), ERR_OK);
         }
-}
-
-enum { RESTORING = NS + 1 };
-
-static void note_code(void *code, struct bytes response)
-{
-    *(err_t *)code = net_status_of(response).code;
-}
-
-/* Restores the side row of a primary's lock. */
-static err_t restore_lock(struct sim_cluster *c, struct bytes keys, uint64_t number)
-{
-    struct txn_side side = { .row = { .version = 1, .lock = { 1, 1, .primary = BYTES("a") } },
-                             .keys = keys };
-    struct buf row = { 0 }, command = { 0 }, body = { 0 };
-    err_t rc = ERR_UNDETERMINED;
-    txn_side_encode(&side, &row);
-    must(command_encode(&(struct command){ .kind = COMMAND_RAW_PUT,
-                                           .namespace_id = RESTORING,
-                                           .key = BYTES("a"),
-                                           .value = buf_bytes(&row),
-                                           .client_id = 7,
-                                           .seq = number },
-                        &command));
-    pb_append_head(&body, PB_BATCH_REQUEST_COMMANDS, pb_item_size(COMMAND_RAW_PUT, command.len));
-    pb_append_item(&body, COMMAND_RAW_PUT, buf_bytes(&command));
-    node_ask_assertions(sim_cluster_node(c, wait_for_leader(c)), NET_RESTORE_ROWS, &body, note_code,
-                        &rc);
-    sim_cluster_run(c, SECOND);
-    buf_free(&row);
-    buf_free(&command);
-    return rc;
-}
-
-/* An earlier version would take such a list for an empty one, and would not finish the other keys. */
-TEST(restored_locks_that_list_ranges_are_refused_until_the_cluster_has_their_version)
-{
-    for (uint32_t version = PD_VERSION_LARGE_CALLS - 1; version <= PD_VERSION_LARGE_CALLS;
-         version++) {
-        struct sim_cluster *c = sim_cluster_new(&(struct sim_cluster_config){
-            .seed = 1, .nodes = 1, .clients = 1, .version = version });
-        struct buf body = { 0 };
-        start_nodes(c, "txn:30");
-        must(command_encode(&(struct command){ .kind = COMMAND_NAMESPACE,
-                                               .namespace_id = RESTORING,
-                                               .key = BYTES("old"),
-                                               .value = BYTES("txn:30"),
-                                               .restoring = true },
-                            &body));
-        write_to_region_1(c, COMMAND_NAMESPACE, buf_bytes(&body));
-        buf_free(&body);
-        sim_cluster_run(c, 2 * SECOND);
-        CHECK_EQ(restore_lock(c, BYTES("\1a\1z"), /* number */ 1), ERR_OK);
-        CHECK_EQ(restore_lock(c, bytes_from("\0\1a\1z", 5), /* number */ 2),
-                 version < PD_VERSION_LARGE_CALLS ? ERR_UPGRADE_REQUIRED : ERR_OK);
-        sim_cluster_free(c);
-    }
 }
 
 TEST_MAIN()

@@ -154,10 +154,9 @@ function alone:timers()
   return found
 end
 
---- All but the first two are for Flotilla's own specs.
+--- All but the first are for Flotilla's own specs.
 ---@class Sim.AppOptions
 ---@field mode? 'txn'|'redis'       with 'redis' the app needs no files
----@field cluster_version? 4|5|6|7
 ---@field block_rows? integer       of a sorted set
 ---@field is_disk_full? boolean
 ---@field has_small_calls? boolean  Redis commands have the limits of procedures, so they take steps sooner
@@ -169,8 +168,7 @@ end
 ---@param options Sim.AppOptions
 ---@return Sim.App
 return function(source, seed, is_redis, options)
-  local its_core = core.app(seed, is_redis, options.cluster_version, options.block_rows, options.is_disk_full,
-    options.has_small_calls, options.is_old)
+  local its_core = core.app(seed, is_redis, options.block_rows, options.is_disk_full, options.has_small_calls, options.is_old)
   local self = setmetatable({ core = its_core, ms = BEGAN_MS, log = {}, values = {}, expiries = {},
     leases = {}, due = {}, procedures = {}, is_redis = is_redis, waiters = {} }, alone)
   self.scheduler = scheduler.new(function() return (self.ms - BEGAN_MS) / 1000 end, function(seconds) advance(self, seconds) end)

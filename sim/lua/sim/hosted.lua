@@ -42,7 +42,7 @@ function hosted:_load(files)
   self.revision = pushed.revision
 end
 
--- The PD leader does that too, a second later. Before cluster version 5, tables.lua is a file like any other.
+-- The PD leader does that too, a second later. The app may have no tables.
 function hosted:_settle() pcall(self.call, self, '.tables', 'settle', self.revision) end
 
 function hosted:get(key) return self.cluster:get(key, self.namespace) end
