@@ -151,13 +151,13 @@ end
 local function check_damage(add, store)
   if store.read_error and store.state ~= 'removed' then
     add('error', ('Store %s cannot read a file: %s.'):format(tostring(store.id), store.read_error),
-      'It retries, and heals if other stores are intact. Check its disk (dmesg, SMART), and see "read errors" in the troubleshooting page.')
+      'It retries, and heals what other stores have intact. Check its disk (dmesg, SMART), and see "read errors" in the troubleshooting page.')
   end
   if not store.salvages or store.state == 'removed' then return end
   local id, cause = tostring(store.id), is_set(store.damage) and ': ' .. store.damage .. '.' or '.'
   if is_set(store.damaged_regions) then
     add('error', ('Store %s has damaged replicas, of the regions %s%s'):format(id, store.damaged_regions, cause),
-      'A whole replica heals them. If this persists, none is running, and keys are lost: see "damaged files" in the troubleshooting page.')
+      'A whole replica heals them. If this persists, none is running. Delete no file, and see "data corruption" in the troubleshooting page.')
   elseif store.salvages < BAD_DISK_SALVAGES then
     add('warning', ('Store %s had a damaged file within the last day%s'):format(id, cause),
       'It has no damaged replica now. Check its disk and memory (dmesg, SMART).')

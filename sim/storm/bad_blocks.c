@@ -275,7 +275,7 @@ static bool leave_alone(struct storm *s, struct storm_machine *m, uint64_t regio
 }
 
 struct census {
-    unsigned alone, alone_and_whole, shared, shared_and_damaged;
+    unsigned alone, alone_and_whole, shared, shared_and_damaged, replaying;
 };
 
 static void count_replica(void *user, const struct region_info *info)
@@ -286,6 +286,7 @@ static void count_replica(void *user, const struct region_info *info)
     c->alone_and_whole += is_alone && !info->damaged;
     c->shared += !is_alone;
     c->shared_and_damaged += !is_alone && info->damaged;
+    c->replaying += !info->leads || info->last_term != info->term || info->applied < info->last;
 }
 
 static struct census census_of(struct storm_machine *m)
@@ -296,12 +297,17 @@ static struct census census_of(struct storm_machine *m)
     return c;
 }
 
+static void crash_briefly(struct storm_machine *m)
+{
+    if (m->world != NULL)
+        storm_fault_crash(m, 5 * MS);
+}
+
 /* The store crashes at any moment of its starts. The checks after the scene find a row that is lost. */
 static void crash_some(struct storm *s, struct storm_machine *m)
 {
     while (storm_chance(s, 60 * PERCENT)) {
-        if (m->world != NULL)
-            storm_fault_crash(m, 5 * MS);
+        crash_briefly(m);
         sim_disk_stop_at(m->disk, sim_disk_effects(m->disk) + storm_random_scaled(s, 1, 300));
         scene_play_for(s, storm_random_scaled(s, 10 * MS, SECOND));
     }
@@ -325,13 +331,19 @@ void storm_scene_lose_only_replica(struct storm *s)
                           3 * SECOND); /* saves the metas */
     if (census_of(m).shared == 0 || !has_saved_metas(m))
         return;
+    struct region_info info;
+    if (scene_find_replica(m, region, &info))
+        (void)storm_clients_focus_on(s, &info);
+    s->calm = false;
+    scene_play_for(s, storm_random_scaled(s, 10 * MS, 500 * MS)); /* writes that only the log has */
     storm_trace(s, "scene", "s%u cannot open the only replica of region %llu", (unsigned)m->id,
                 (unsigned long long)region);
-    storm_fault_crash(m, 5 * MS);
+    crash_briefly(m);
     sim_disk_withhold(m->disk, "/store/db/CURRENT", ERR_NOT_FOUND);
     s->result->counts.lost_engines++;
     s->lacks_whole = m->is_damaged = true;
     crash_some(s, m);
+    storm_fault_end_all(s); /* lost messages could delay the healing for good */
     struct census c;
     for (uint64_t end = storm_now(s) + 600 * SECOND;
          (c = census_of(m)).shared == 0 || c.shared_and_damaged > 0; scene_play_for(s, 100 * MS))
@@ -339,7 +351,51 @@ void storm_scene_lose_only_replica(struct storm *s)
             storm_fail(s, "region %llu keeps its store from healing", (unsigned long long)region);
     if (c.alone == 0 || c.alone_and_whole > 0 || storage_waiting_path(m->storage) == NULL)
         storm_fail(s, "region %llu does not wait for its files", (unsigned long long)region);
+    (void)scene_split_off(s, region); /* it must refuse, or its rows would not fit any more */
     scene_play_for(s, storm_random_scaled(s, 10 * MS, 5 * SECOND));
     sim_disk_return_files(m->disk);
+    s->calm = false;
     crash_some(s, m);
+    storm_fault_end_all(s);
+}
+
+/* Each crash empties the cache of rows, and brings the files back: the start could apply a refused write. */
+static void fail_reads(struct storm *s, struct storm_machine *m)
+{
+    s->quiet = true;
+    crash_briefly(m);
+    scene_play_for(s, 200 * MS);
+    s->quiet = false;
+    struct census c = census_of(m);
+    if (c.alone == 0 || c.shared > 0 || c.replaying > 0)
+        return;
+    storm_trace(s, "scene", "s%u cannot read versioned rows", (unsigned)m->id);
+    engine_mem_fail_reads(storage_engine(m->storage), 1u << ENGINE_CAS);
+    sim_world_stall_lane(m->world, ENV_LANE_LOG, 20 * MS); /* so that writes share an entry */
+    storm_clients_write_now(s);
+    scene_play_for(s, storm_random_scaled(s, 10 * MS, 300 * MS));
+    if (storm_chance(s, 50 * PERCENT))
+        crash_briefly(m);
+    else if (storm_machine_is_up(m))
+        engine_mem_fail_reads(storage_engine(m->storage), /* families */ 0);
+    scene_play_for(s, 100 * MS);
+}
+
+void storm_scene_fail_reads(struct storm *s)
+{
+    storm_leaders_find(s);
+    for (unsigned i = 0; i < s->leader_count; i++) {
+        if (!leave_alone(s, s->leaders[i].machine, s->leaders[i].info.id))
+            return;
+        storm_leaders_find(s);
+    }
+    storm_check_settles(s, "after all regions were left with one replica");
+    s->calm = false;
+    storm_leaders_find(s);
+    for (unsigned round = 0; round < 20 && s->leader_count > 0; round++, storm_leaders_find(s)) {
+        const struct storm_leader *l = &s->leaders[storm_random(s, 0, s->leader_count - 1)];
+        if (storm_clients_focus_on(s, &l->info))
+            fail_reads(s, l->machine);
+    }
+    storm_fault_end_all(s);
 }

@@ -146,6 +146,22 @@ bool storm_clients_focus_on(struct storm *s, const struct region_info *region)
     return true;
 }
 
+void storm_clients_write_now(struct storm *s)
+{
+    for (struct storm_client *c = s->clients; c < s->clients + s->draw.clients; c++) {
+        unsigned key = s->first_key + (unsigned)storm_random(s, 0, s->key_count - 1);
+        struct storm_machine *to = find_leader(s, key);
+        if (c->op != NULL || to == NULL)
+            continue;
+        struct storm_op *op = op_new(c, storm_chance(s, 40 * PERCENT) ? STORM_CAS : STORM_PUT, key);
+        if (op->kind == STORM_CAS)
+            storm_op_cas(op, key);
+        else
+            add_writes(op);
+        storm_op_send(op, to);
+    }
+}
+
 void storm_clients_step(struct storm *s)
 {
     for (unsigned i = 0; i < s->draw.clients; i++) {

@@ -207,6 +207,8 @@ static void end_long(struct storm *s)
     if (s->draw.bad_block_every_ns != 0) {
         storm_scene_lose_only_replica(s);
         check_everything(s, "after the files of an only replica have returned");
+        storm_scene_fail_reads(s);
+        check_everything(s, "after only replicas have refused writes");
     }
 }
 

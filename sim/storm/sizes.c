@@ -38,6 +38,7 @@ static bool look(struct storm_machine *m, uint64_t region, struct storm_size *re
                                 .is_sampled = kept.is_sampled,
                                 .other_commands = kept.since.other_commands,
                                 .more_bytes = (int64_t)(kept.bytes - rows.bytes) + kept.since.bytes,
+                                .more_live = (int64_t)(kept.live - rows.live) + kept.since.live,
                                 .more_keys = (int64_t)(kept.keys - rows.keys) + kept.since.keys };
     return storage_each_key(m->storage, &range, find_side_row, &ret->may_have_locks,
                             &(struct err){ 0 }) == ERR_OK;
@@ -73,5 +74,10 @@ void storm_sizes_check(struct storm *s)
         storm_fail(s, "store %u has %s %lld bytes and %lld keys too many in region %llu",
                    (unsigned)s->sizes.machine->id, has_counted ? "counted" : "measured", bytes,
                    keys, (unsigned long long)s->sizes.region);
+    /* These stores measure without the modes of namespaces, so they do not tell live bytes as the steps do. */
+    if (now.version == last->version && has_measured && now.more_live != 0)
+        storm_fail(s, "store %u has measured %lld live bytes too many in region %llu",
+                   (unsigned)s->sizes.machine->id, (long long)now.more_live,
+                   (unsigned long long)s->sizes.region);
     *last = now;
 }

@@ -425,7 +425,7 @@ struct storm {
         uint64_t region, looks, next_ns;
         struct storm_size {
             uint64_t version, applied, led_term, set_ns, other_commands;
-            int64_t more_bytes, more_keys; /* than its rows have */
+            int64_t more_bytes, more_live, more_keys; /* than its rows have */
             bool may_have_locks, is_sampled;
         } last;
     } sizes;
@@ -523,6 +523,8 @@ void storm_clients_step(struct storm *s);
 void storm_clients_focus(struct storm *s);
 /* Makes clients use only keys of this region. Returns false if the region has fewer than two keys. */
 bool storm_clients_focus_on(struct storm *s, const struct region_info *region);
+/* All idle clients write at once. No compare-and-swap among these writes is repeated, so a refusal is final. */
+void storm_clients_write_now(struct storm *s);
 /* Ends the requests that have not arrived at the machine yet: they are lost. */
 void storm_ops_lost(struct storm_machine *m);
 /* Sends the request, for the first time or again. It arrives at the store after a random delay. */
@@ -738,6 +740,8 @@ bool storm_is_whole(struct storm_machine *m);
 void storm_scene_damage_two(struct storm *s);
 /* Leaves a settled region with one replica, whose store then cannot open its engine for a while. */
 void storm_scene_lose_only_replica(struct storm *s);
+/* Leaves all regions with one replica. Then their stores cannot read some rows for a while, and must not stop. */
+void storm_scene_fail_reads(struct storm *s);
 
 /* ---- service.c ---- */
 

@@ -129,12 +129,26 @@ cluster_kill "$store"
 lose_manifest
 run 3 "$f" kv put -n cache a new
 errs 'put the damaged or missing file back'
+until_says 'waits for its files' "$f" cluster alerts
+says "$manifest"
+until_says 'waits for its files' "$f" cluster status
+run '1|2|3|4' "$f" region check
+run '1|2|3|4' "$f" backup create "$tmp/lacking.backup"
 cluster_kill "$store"
 start "$store"
 until_says db/waiting get_a
 cp "$tmp/manifest" "$tmp/$store/db/waiting/db/$manifest"
 until_says old "$f" kv get -n cache a
 until_says 'only in the log' "$f" kv get -n cache b
+until_does "$f" region check
+
+case_of 'the repair of CURRENT also works for a waiting region'
+stop "$store"
+: >"$tmp/$store/db/CURRENT"
+start "$store"
+until_says db/waiting get_a
+(cd "$tmp/$store/db/waiting/db" && printf '%s\n' MANIFEST-* | tail -1 >CURRENT)
+until_says old "$f" kv get -n cache a
 until_does "$f" region check
 
 case_of 'only the operator gives up such a region'

@@ -14,6 +14,7 @@
 #include "pd/report.h"
 #include "storage/changes.h"
 #include "storage/damage.h"
+#include "storage/waiting.h"
 #include "tls/tls.h"
 
 enum {
@@ -74,7 +75,7 @@ static void describe_damage(const struct node *n, struct pd_damage *ret)
     struct buf text = { 0 };
     const char *cause;
     struct err doubt;
-    if (storage_is_in_doubt(n->store, &doubt))
+    if (storage_lacks_file(n->store, &doubt))
         snprintf(ret->read_error, sizeof ret->read_error, "%.*s", (int)sizeof ret->read_error - 1,
                  doubt.msg);
     ret->has_kept_files = storage_has_kept_files(n->store);

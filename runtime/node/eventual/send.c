@@ -171,7 +171,7 @@ static const char *remedy_of(err_t rc)
     case ERR_CORRUPTION:
         return "the key's row is damaged: restore its namespace from a backup, under another name";
     case ERR_DATA_LOSS:
-        return "see \"damaged files\" in docs/reference/troubleshooting.md";
+        return "see \"data corruption\" in docs/reference/troubleshooting.md";
     default:
         return "no action is needed unless this warning repeats";
     }

@@ -24,6 +24,7 @@
 #include "status.h"
 #include "storage/changes.h"
 #include "storage/damage.h"
+#include "storage/waiting.h"
 #include "storage/rows.h"
 #include "tenants.h"
 #include "tls/tls.h"
@@ -324,7 +325,7 @@ static void add_storage(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_disk_recent_damages", "how often files were damaged within the last day",
           storage_salvages(n->store, &cause));
     gauge(s, "flotilla_disk_unreadable", "1 while a data file cannot be read",
-          storage_is_in_doubt(n->store, NULL));
+          storage_lacks_file(n->store, NULL));
 }
 
 static void add_repositories(const struct pd *pd, const struct metrics_sink *s)

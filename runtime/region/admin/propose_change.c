@@ -72,8 +72,6 @@ static err_t propose_stamped(struct region *r, enum command_kind kind, const str
                              struct err *e)
 {
     uint64_t hlc;
-    if (region_waits(r))
-        return region_waiting_refuse(r, e);
     if (!region_clock_stamp(r->rs, &hlc))
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "this store's clock cannot issue a stamp now: try again");
@@ -94,7 +92,7 @@ static err_t propose_stamped(struct region *r, enum command_kind kind, const str
 err_t region_change_propose(struct region *r, enum command_kind kind, struct bytes body,
                             struct err *e)
 {
-    return propose_stamped(r, kind, &body, e);
+    return region_waits(r) ? region_waiting_refuse(r, e) : propose_stamped(r, kind, &body, e);
 }
 
 void region_propose_nothing(struct region *r)
@@ -247,8 +245,10 @@ static err_t check_change(const struct region *r, const struct raft_status *s,
 {
     unsigned long long peer = c->peer;
     bool voter = is_voter(s, c->peer);
+    if (region_waits(r) && (voter || c->kind != RAFT_CC_VOTER))
+        return region_waiting_refuse(r, e);
     if (region_meta_store(&r->meta, c->peer) == 0) /* not a member yet */
-        return region_waits(r) ? region_waiting_refuse(r, e) : check_new_peer(r, c, e);
+        return check_new_peer(r, c, e);
     if (c->peer == r->peer && c->kind != RAFT_CC_VOTER)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "peer %llu is the leader: transfer its leadership first", peer);

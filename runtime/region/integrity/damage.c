@@ -264,8 +264,11 @@ static void accept_loss(struct region *r)
         return;
     storage_accept_loss(r->rs->store, &keys);
     region_damage_check(r);
-    if (r->damage == NULL)
-        r->rs->loss_accepted_at = u64_max(region_hlc(r->rs), r->applied_hlc) + 1;
+    if (r->damage != NULL)
+        return;
+    r->rs->loss_accepted_at = u64_max(region_hlc(r->rs), r->applied_hlc) + 1;
+    r->load.measured = false;
+    region_mark_busy(r);
 }
 
 uint64_t region_store_loss_accepted_at(const struct region_store *rs)

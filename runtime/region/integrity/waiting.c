@@ -22,7 +22,7 @@ err_t region_waiting_refuse(const struct region *r, struct err *e)
         e, ERR_DATA_LOSS,
         "store %llu has the only replica of region %llu, and cannot open its files. They "
         "are now in \"%s/db\": put the damaged or missing file back THERE, and the region "
-        "returns whole. The store's log names it. %s",
+        "returns whole. `flotilla cluster alerts` names the file. %s",
         (unsigned long long)r->rs->store_id, (unsigned long long)r->meta.id,
         storage_waiting_path(r->rs->store),
         r->meta.start.len == 0
@@ -96,7 +96,7 @@ err_t region_waiting_return(struct region_store *rs, struct err *e)
     struct storage *store = NULL;
     struct region_store *old = NULL;
     struct region_config config = rs->config;
-    struct err why = { 0 };
+    struct err why = { 0 }, cause = { 0 };
     if (!any_waits(rs))
         return ERR_OK;
     config.path = storage_waiting_path(rs->store);
@@ -106,16 +106,20 @@ err_t region_waiting_return(struct region_store *rs, struct err *e)
         (void)!region_store_replay(rs->env, store, &config, &old, &why);
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
-        if (region_waits(r) &&
-            (old == NULL || take_back(r, region_find(old, r->meta.id), &why) != ERR_OK))
-            logger_error(rs->log, "the only replica of a region waits for its files",
-                         logger_u64("region", r->meta.id), logger_err(&why));
+        if (!region_waits(r) ||
+            (old != NULL && take_back(r, region_find(old, r->meta.id), &why) == ERR_OK))
+            continue;
+        logger_error(rs->log, "the only replica of a region waits for its files",
+                     logger_u64("region", r->meta.id), logger_err(&why));
+        err_set(&cause, ERR_DATA_LOSS, "the only replica of region %llu waits for its files: %s",
+                (unsigned long long)r->meta.id, why.msg);
     }
     if (old != NULL)
         region_store_stop(old, /* clean */ false);
     region_store_close(old);
     storage_abandon(store);
-    storage_watch_waiting(rs->store);
+    if (cause.code != ERR_OK)
+        storage_watch_waiting(rs->store, &cause);
     return storage_health(rs->store, e);
 }
 

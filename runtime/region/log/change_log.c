@@ -4,6 +4,7 @@
 #include "base/duration.h"
 #include "base/u64.h"
 #include "region/lost_majority.h"
+#include "integrity/waiting.h"
 #include "region_int.h"
 
 #define KEEP_NS    (3600 * SECOND)
@@ -172,7 +173,7 @@ static bool take_keys(struct walk *w, struct storage_range *rest, struct storage
 /* A store that has lost its engine continues its replicas without knowing what they had applied. */
 static bool is_in_doubt(const struct region *r)
 {
-    return r->damage != NULL && !region_is_alone(r);
+    return r->damage != NULL && (!region_is_alone(r) || region_waits(r));
 }
 
 void region_change_log_leave(struct region *r, const struct storage_range *keys)

@@ -128,7 +128,7 @@ static uint32_t take_namespace(enum engine_family family, struct bytes *bound, u
 err_t holes_error(const struct range_part *hole, struct err *e)
 {
     static const char advice[] =
-        "If no replica is whole, see \"damaged files\" in docs/reference/troubleshooting.md";
+        "If no replica is whole, see \"data corruption\" in docs/reference/troubleshooting.md";
     struct bytes start = hole->start, end = hole->end;
     char keys[BYTES_RANGE_MAX];
     if (!range_part_is_bulk(hole) && hole->family != ENGINE_META)

@@ -153,16 +153,28 @@ static uint32_t look(const struct storage *store)
     return rc == ERR_OK ? l.crc | 1 : 0;
 }
 
-void storage_watch_waiting(struct storage *store)
+void storage_watch_waiting(struct storage *store, const struct err *cause)
 {
+    store->waiting.cause = *cause;
     store->waiting.tried = store->waiting.seen = look(store);
+}
+
+static bool is_watching(const struct storage *store)
+{
+    return store->waiting.exists && store->waiting.cause.code != ERR_OK;
+}
+
+bool storage_lacks_file(const struct storage *store, struct err *cause)
+{
+    if (cause != NULL)
+        *cause = store->waiting.cause;
+    return storage_is_in_doubt(store, cause) || is_watching(store);
 }
 
 /* Two looks must agree, because a copy may be under way. */
 void store_look_at_waiting(struct storage *store)
 {
-    if (!store->waiting.exists || store->damage.is_met ||
-        ++store->waiting.calls % CALLS_PER_LOOK != 0)
+    if (!is_watching(store) || store->damage.is_met || ++store->waiting.calls % CALLS_PER_LOOK != 0)
         return;
     uint32_t now = look(store);
     if (now != 0 && now == store->waiting.seen && now != store->waiting.tried) {
@@ -187,12 +199,34 @@ err_t storage_open_waiting(struct storage *store, struct storage **ret, struct e
     return storage_open(store->env, &config, ret, e);
 }
 
+/* A copy that filled the disk would make every start fail. A row needs room for its flush, and for a compaction. */
+static err_t check_room(struct storage *store, struct storage *old,
+                        const struct storage_range *range, struct err *e)
+{
+    struct range parts;
+    uint64_t bytes = 0;
+    must(range_init(&parts, range, NULL));
+    for (const struct range_part *p = parts.parts; p < parts.parts + parts.count; p++)
+        bytes += old->ops->bytes_within(old->engine, p->family, p->start,
+                                        p->end.data != NULL ? p->end : BYTES("\xff\xff\xff\xff"));
+    range_free(&parts);
+    uint64_t lacks =
+        disk_account_lacks(&store->account, store->env, store->db_path, DISK_FOR_WRITE, 2 * bytes);
+    return lacks == 0 ? ERR_OK
+                      : err_set(e, ERR_DISK_FULL,
+                                "the disk lacks %" PRIu64 " bytes for a copy of its rows: make "
+                                "room, and restart the store",
+                                lacks);
+}
+
 static err_t copy_rows(struct storage *store, struct storage *old,
                        const struct storage_range *range, struct err *e)
 {
     struct storage_export *export = NULL;
     struct buf chunk = { 0 };
-    err_t rc = storage_export_open(old, range, &export, e);
+    err_t rc = check_room(store, old, range, e);
+    if (rc == ERR_OK)
+        rc = storage_export_open(old, range, &export, e);
     if (rc == ERR_OK)
         rc = storage_delete_range(store, range, e);
     for (bool has_ended = false; rc == ERR_OK && !has_ended; buf_clear(&chunk))

@@ -26,7 +26,10 @@ MUST_USE err_t storage_open_waiting(struct storage *store, struct storage **ret,
  * meanwhile. After an error the holes are still there, unless storage_health() fails. */
 MUST_USE err_t storage_take_back(struct storage *store, struct storage *old,
                                  const struct storage_range *range, uint64_t hlc, struct err *e);
-/* Call it once `old` is closed. A later change of its files counts as storage_has_met_damage(). */
-void storage_watch_waiting(struct storage *store);
+/* Call it once `old` is closed, if a region still waits. A later change of the files counts as
+ * storage_has_met_damage(). */
+void storage_watch_waiting(struct storage *store, const struct err *cause);
+/* True if the store is in doubt, or a region waits. `cause` (may be NULL) then gets the reason. Loop thread. */
+bool storage_lacks_file(const struct storage *store, struct err *cause);
 /* Leaves the directory to the operator. Blocks. A failure changes nothing. */
 void storage_end_waiting(struct storage *store);

@@ -477,7 +477,9 @@ static err_t commit_if_large(struct storage *store, struct storage_apply *apply,
     return rc;
 }
 
-/* Undoes the engine batch, in which the entry `last` could not read a row, and begins one that skips that entry. */
+/* Undoes the engine batch, in which the entry `last` could not read a row, and begins one that skips that entry. It
+ * skips the region's later ones too: readers would see their rows before the refusal is durable. The stamps still
+ * count, so that the applied stamp depends only on the log. */
 static err_t refuse_item(struct storage *store, struct storage_apply *apply, struct item *last,
                          struct err *e)
 {
@@ -492,8 +494,12 @@ static err_t refuse_item(struct storage *store, struct storage_apply *apply, str
             c->result = (struct storage_result){ 0 };
         }
     }
-    last->outcome = ERR_UNAVAILABLE;
-    last->hlc = last->count = 0;
+    for (struct item *item = last; item < apply->items + apply->count; item++)
+        if (item->region == last->region && item->count > 0) {
+            assert(item->may_refuse);
+            item->outcome = ERR_UNAVAILABLE;
+            item->count = 0;
+        }
     apply->has_refused = true;
     store->apply->tso_staged = apply_tso_window_end(store->apply);
     err_t rc = changes_system ? system_load(store->system, e) : ERR_OK;

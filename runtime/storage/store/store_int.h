@@ -124,10 +124,11 @@ struct storage {
     struct {
         char *path;
         _Atomic bool exists;
-        uint32_t tried,
-            seen;       /* checksums of its engine's files: after the start, and at the last look */
-        unsigned calls; /* of store_look_at_waiting() */
-    } waiting;          /* waiting.c */
+        struct err cause; /* storage_watch_waiting(); ERR_OK: no region waits */
+        /* checksums of its engine's files: after the start, and at the last look */
+        uint32_t tried, seen;
+        unsigned calls;           /* of store_look_at_waiting() */
+    } waiting;                    /* waiting.c */
     struct env_lock *saving_lock; /* saved_metas.c */
     bool has_saved_metas;         /* the file REGIONS is there */
 
