@@ -199,7 +199,7 @@ endif()
 
 # The engine's tests of faults and of held compactions, with Debian 13's RocksDB. The first one may need the network.
 if(CMAKE_GENERATOR STREQUAL Ninja AND NOT FLOTILLA_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
-  foreach(name engine_fault engine_shortage engine_rocks_room engine_rocks_space engine_rocks_damage salvage_rocks)
+  foreach(name engine_rocks_fault engine_shortage engine_rocks_room engine_rocks_space engine_rocks_damage salvage_rocks)
     add_test(NAME newer_rocksdb.${name} COMMAND ${PROJECT_SOURCE_DIR}/tests/newer_rocksdb.sh $<TARGET_FILE:storage_${name}_test>)
     set_tests_properties(newer_rocksdb.${name} PROPERTIES LABELS system COST 20 TIMEOUT 900 SKIP_RETURN_CODE 77
                          ENVIRONMENT "FLOTILLA_SOURCE=${PROJECT_SOURCE_DIR}")

@@ -151,13 +151,15 @@ end
 local function check_damage(add, store)
   if store.read_error and store.state ~= 'removed' then
     add('error', ('Store %s cannot read a file: %s.'):format(tostring(store.id), store.read_error),
-      'It retries, and heals what other stores have intact. Check its disk (dmesg, SMART), and see "read errors" in the troubleshooting page.')
+      'It retries, and heals what other stores have intact. Check its disk (dmesg, SMART), and see "read errors" in the '
+        .. 'troubleshooting page.')
   end
   if not store.salvages or store.state == 'removed' then return end
   local id, cause = tostring(store.id), is_set(store.damage) and ': ' .. store.damage .. '.' or '.'
   if is_set(store.damaged_regions) then
     add('error', ('Store %s has damaged replicas, of the regions %s%s'):format(id, store.damaged_regions, cause),
-      'A whole replica heals them. If this persists, none is running. Delete no file, and see "data corruption" in the troubleshooting page.')
+      'A whole replica heals them. If this persists, none is running. Delete no file, and see "data corruption" in the '
+        .. 'troubleshooting page.')
   elseif store.salvages < BAD_DISK_SALVAGES then
     add('warning', ('Store %s had a damaged file within the last day%s'):format(id, cause),
       'It has no damaged replica now. Check its disk and memory (dmesg, SMART).')
@@ -403,11 +405,7 @@ end
 local function check_changes(add, last)
   local log = last.is_standby and 'Read the logs of `flotilla restore --follow`, and of the follower of the first cluster.'
     or 'The follower fails or does not run. Read its log, for example with journalctl -u flotilla-follow.'
-  local released = { -- a PD leader of release 0.6 knows only one
-    repository = last.changes_repository, delay_ms = last.changes_delay_ms, alert_after_ms = last.changes_alert_after_ms,
-    problem = last.changes_problem,
-  }
-  for _, r in ipairs(last.repositories or { released }) do
+  for _, r in ipairs(last.repositories or {}) do
     if (r.alert_after_ms or 0) > 0 and r.delay_ms > r.alert_after_ms then
       local text = last.is_standby and 'This standby of %s is %s behind%s.' or 'The changes in %s are %s behind%s.'
       add('warning', text:format(r.repository, duration(r.delay_ms), r.problem and ': ' .. r.problem or ''), log, 'backup status')

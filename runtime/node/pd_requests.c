@@ -74,7 +74,7 @@ static void handle_join(void *user, const struct node_call *call)
         rc = config_founding_allows_others(&n->config, &e);
     /* A store that already has an id requests only the list of stores, which any store can send. */
     if (rc == ERR_OK && id == 0)
-        rc = pd_allocate_store_id(n->pd, m->version != 0 ? m->version : PD_VERSION_FIRST, &id, &e);
+        rc = pd_allocate_store_id(n->pd, m->version, &id, &e);
     arena_free(&arena);
     if (rc == ERR_OK) {
         node_pd_service_put_join(n, id, &answer);

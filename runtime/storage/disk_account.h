@@ -15,8 +15,8 @@
  * 1. The floors are ordered. So change files give way first, then writes, then deletes, and compactions last.
  * 2. An applied row claims its bytes twice: for its flush, and for the compaction of that file. So what was admitted
  *    can be flushed and compacted, unless other programs take the space.
- * 3. Deletes wait for compactions only while the engine works. Once it rests, nothing would end the wait, and they get a
- *    little of the compactions' room at a time: the fewer rows are left, the less room these need.
+ * 3. Deletes wait for compactions only while the engine works. Once it rests, nothing would end the wait, and they get
+ *    a little of the compactions' room at a time: the fewer rows are left, the less room these need.
  *
  * A file system that does not report its size has room for everything. Any thread may call any function. */
 #pragma once

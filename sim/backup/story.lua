@@ -33,7 +33,7 @@ local CATCH_UP_MS = 900000
 
 -- Constants of the program, and three values for each. A missing one is the shipped value.
 local LIMITS = {
-  FILE_BYTES = { 100, 1000 }, QUEUE_BYTES = { 500, 5000 }, QUEUE_BYTES_BEFORE_7 = { 500, 5000 }, PIECE_BYTES = { 1, 300 },
+  FILE_BYTES = { 100, 1000 }, QUEUE_BYTES = { 500, 5000 }, PIECE_BYTES = { 1, 300 },
   PART_BYTES = { 50, 200 }, GROUP_FILES = { 2, 20 }, GROUP_FILES_MIN = { 2, 5 }, BATCH_FILES = { 5, 50 }, POLL_MS = { 3000, 6000 },
   CHECK_MS = { 30000, 60000, 120000 }, FOLDER_STAMPS = { 15000 * 65536, 60000 * 65536, 120000 * 65536 },
 }

@@ -116,7 +116,7 @@ static bool has_switchovers(const struct run_plan *plan)
                               : plan->seed % 31 == 26;
 }
 
-/* The load `changes` finalizes it. Until then the stores keep changes only in memory. */
+/* The load `changes` finalizes it. */
 static bool has_upgrade(const struct run_plan *plan)
 {
     return plan->load != NULL && side_kind_named(plan->load) == SIDE_CHANGES && plan->seed % 5 == 2;
@@ -207,7 +207,7 @@ static void set_up(struct run *r)
         .clients = CLIENTS,
         .random_limits = r->plan->seed % 4 != 0,
         .small_frames = small_frames,
-        .version = has_upgrade(r->plan) ? PD_VERSION_REPOSITORIES - 1 : 0,
+        .version = has_upgrade(r->plan) ? PD_VERSION_FLOOR : 0,
         .redis = true,
         .scripts = has_scripts(r->plan),
         /* it would take the id of a joiner */

@@ -84,7 +84,6 @@ struct storm_draw {
     bool unaided;
     /* members fall behind by more than a log segment, and get the entries in large appends */
     bool backlogs;
-    bool is_version_5; /* of the cluster: replicas do not confirm each other's rows */
     /* id of the only store whose snapshot files are damaged; 0: the run has no faults of damage.c */
     uint64_t damaged_store;
     uint32_t damage_ppm; /* probability that a start of that store finds a snapshot file damaged */

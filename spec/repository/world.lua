@@ -117,18 +117,16 @@ end
 ---@param arguments table?
 ---@return table?, integer?
 function world:call(p, verb, arguments)
-  local is_released, good = self.now < self.released_until, self.last_good or {}
+  local good = self.last_good or {}
   if self:fate(p) then return nil, 4 end
-  if verb == 'status' then return { cluster_id = '0011', cluster_version = is_released and 5 or 6 } end
+  if verb == 'status' then return { cluster_id = '0011', cluster_version = 7 } end
   if verb == 'backup.read_last_good' then
     return {
       name = good.name, repository = good.repository, problem = good.problem, alert_after_ms = good.alert_after_ms,
-      time = good.time_ms and process.print_time(good.time_ms), marks = not is_released and self.marks or nil,
-      now_ms = not is_released and self:clock 'node' or nil,
+      time = good.time_ms and process.print_time(good.time_ms), marks = self.marks, now_ms = self:clock 'node',
     }
   end
   assert(verb == 'backup.record_last_good' and arguments)
-  if is_released and (arguments.checked_ms or arguments.problem) then return nil, 1 end
   assert(arguments.problem or promises.was_read_since(self.by_name[arguments.name], self.now - 7 * DAY),
     arguments.name .. ' is called good, but a part that it needs was not read for a week')
   self.last_good = arguments

@@ -7,10 +7,9 @@ local native = require 'repository.native'
 
 ---@class repository.Cluster
 ---@field cluster string         its id
----@field marks string[]?        they tell foundings apart; nodes of release 0.5 have none
----@field offset_ms number?      its wall clock, minus that of this machine, or a little more; these nodes do not tell that either
----@field can_remember boolean   its version has the record of the last good backup
----@field last_good table        that record, as `backup status` shows it
+---@field marks string[]         they tell foundings apart
+---@field offset_ms number       its wall clock, minus that of this machine, or a little more
+---@field last_good table        the record of the last good backup, as `backup status` shows it
 local cluster = {}
 
 local MARKS_MAX = 64 -- in a manifest
@@ -18,17 +17,15 @@ local MARKS_MAX = 64 -- in a manifest
 ---@return repository.Cluster
 function cluster.ask()
   local status = cli.call 'status'
-  local version, asked_ms = tonumber(tostring(status.cluster_version)) or 0, native.describe_process().now_ms
-  local can_remember = version < 2 or version >= 5 -- a new cluster begins with 1
-  local known = (can_remember and cli.call or cli.ask) 'backup.read_last_good' or {}
+  local asked_ms = native.describe_process().now_ms
+  local known = cli.call 'backup.read_last_good'
   if known.is_standby then cli.fail(cli.NO, 'this cluster is a standby: its data is in the repository already') end
   return setmetatable({
-    cluster = status.cluster_id, marks = known.marks, offset_ms = known.now_ms and known.now_ms - asked_ms, can_remember = can_remember,
-    last_good = known,
+    cluster = status.cluster_id, marks = known.marks, offset_ms = known.now_ms - asked_ms, last_good = known,
   }, { __index = cluster })
 end
 
---- Returns true if the last known backup is of another cluster. Without marks on both sides, only this shows a new founding: the
+--- Returns true if the last known backup is of another cluster. If it has no marks, only this shows a new founding: the
 --- cluster that has made a backup remembers one.
 ---@param backups repository.Backup[]
 ---@return boolean
@@ -37,7 +34,7 @@ function cluster:is_stranger_to(backups)
   local last = catalog.last(backups, function(backup) return backup.data or backup.name == own end)
     or catalog.last(backups, function(backup) return backup.has_manifest end)
   if not last or catalog.are_strangers(last, self) then return last ~= nil end
-  return not (last.marks and self.marks) and self.can_remember and not own
+  return not last.marks and not own
 end
 
 --- Says why a stranger may not write to the repository, and what to do.
@@ -50,8 +47,8 @@ function cluster:describe_refusal(repo)
       .. '--new-cluster once. Two clusters need two repositories'):format(repo.place.name)
 end
 
----@return string[]?
-function cluster:marks_to_save() return self.marks and { unpack(self.marks, 1, math.min(#self.marks, MARKS_MAX)) } end
+---@return string[]
+function cluster:marks_to_save() return { unpack(self.marks, 1, math.min(#self.marks, MARKS_MAX)) } end
 
 --- Returns the moment of a backup by the cluster's wall clock. That is its stamp, unless a wrong clock has pushed the stamps
 --- into the future.
@@ -59,8 +56,8 @@ function cluster:marks_to_save() return self.marks and { unpack(self.marks, 1, m
 ---@param own_ms number  just after the moment, by the clock of this machine
 ---@return number
 function cluster:moment(stamp_ms, own_ms)
-  local wall_ms = self.offset_ms and own_ms + self.offset_ms
-  return wall_ms and stamp_ms > wall_ms + 1000 and wall_ms or stamp_ms
+  local wall_ms = own_ms + self.offset_ms
+  return stamp_ms > wall_ms + 1000 and wall_ms or stamp_ms
 end
 
 ---@param repository string
@@ -71,8 +68,6 @@ function cluster.report_good(repository, backup, alert_after_ms, incomplete)
   local record = { time_ms = math.floor(backup.time_ms), alert_after_ms = alert_after_ms, repository = repository, name = backup.name }
   record.checked_ms = math.max(math.floor(backup.time_ms - (backup.clocks[2] - backup.scrub.checked_ms)), 0)
   record.problem = incomplete
-  if cli.ask('backup.record_last_good', record) then return end
-  record.checked_ms, record.problem = nil, nil -- a node of release 0.5 refuses them
   if cli.attempt(function() cli.call('backup.record_last_good', record) end) ~= cli.OK then
     cli.warn 'the backup is good, but the cluster has not recorded it for its alert'
   end

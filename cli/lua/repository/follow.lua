@@ -25,7 +25,7 @@ local stamps = require 'repository.stamps'
 local uploads = require 'repository.uploads'
 
 local FILE_BYTES = 64 * 2 ^ 20 -- of changes; a span with more is halved
-local QUEUE_BYTES, QUEUE_BYTES_BEFORE_7 = 32 * 2 ^ 20, 512 * 2 ^ 20 -- before that cluster version, the stores keep changes only in memory
+local QUEUE_BYTES = 32 * 2 ^ 20
 local SETTLE_MS, LATE_TRIES = 250, 8        -- until the replicas know that they have all up to the present
 local LOST_MS = 10000                       -- for so long another replica may still turn up with lost changes
 local SILENT_MS, RETURN_MS = 5000, 900000   -- a store without heartbeats may return with them, but no later than this
@@ -117,7 +117,7 @@ end
 
 ---@param f repository.Follower
 ---@return boolean
-local function is_queue_full(f) return f.uploads.bytes > (f.report.status.can_register and QUEUE_BYTES or QUEUE_BYTES_BEFORE_7) end
+local function is_queue_full(f) return f.uploads.bytes > QUEUE_BYTES end
 
 ---@param f repository.Follower
 ---@param file repository.Upload
@@ -148,11 +148,9 @@ end
 ---@param f repository.Follower
 ---@return string
 local function identify(f)
-  local own = cluster.ask()
-  if not own.marks then cli.fail(cli.NO, 'following needs cluster version 6: upgrade all stores, and run flotilla cluster finalize') end
-  f.cluster = own
+  f.cluster = cluster.ask()
   check_owner(f)
-  return own.marks[1]
+  return f.cluster.marks[1]
 end
 
 ---@param f repository.Follower
@@ -369,7 +367,7 @@ local function prove(f, plan, span)
   end
   local must_look = plan and not has_kept_running
   local last = must_look and not f.uploads:are_stuck() and cli.quietly(last_in_repository, f)
-  if must_look and not last and f.report.status.can_register then return UNLISTED end -- the stores keep the changes meanwhile
+  if must_look and not last then return UNLISTED end -- the stores keep the changes meanwhile
   last = last or {}
   local is_recorded = f.report:send(function(kept, status)
     local has_backup = not (last.backup and is_forgotten(f, last.backup, kept, status))
@@ -412,7 +410,7 @@ end
 ---@param f repository.Follower
 ---@return boolean
 local function may_store_return(f)
-  if not f.report.status.can_register or posix.now() - f.lost_at >= RETURN_MS then return false end
+  if posix.now() - f.lost_at >= RETURN_MS then return false end
   local stores = cli.ask 'store.list'
   for _, store in ipairs(stores or {}) do
     local has_data = store.state ~= 'removed' and store.state ~= 'gateway'
@@ -467,7 +465,7 @@ local function look_at_backups(f)
   f.cluster = f.cluster:is_stranger_to(f.repo.backups) and cluster.ask() or f.cluster
   check_owner(f)
   part_from_copy(f)
-  if f.report.status.can_register then identity.save(f.repo, f.report.id) end
+  identity.save(f.repo, f.report.id)
   if f.chain and history.is_undone(f.chain, history.last_of(f.repo.backups, f.cluster)) then end_chain(f, ROLLED_BACK) end
 end
 

@@ -9,7 +9,7 @@
 --
 -- Release 0.6 leaves no receipts, and erases them. The time of its last report stands in for them.
 --
--- From cluster version 7 on, `backup run` leaves a receipt too, if its repository has a record. With or without one, it then writes the
+-- `backup run` leaves a receipt too, if its repository has a record. With or without one, it then writes the
 -- empty file NAME.receipt-MARK-STAMP, checks that a store has kept running since the backup began, and writes the manifest. So after a
 -- rollback either that check fails, or `backup follow` finds the file.
 

@@ -1,4 +1,4 @@
--- What `backup follow` tells the cluster about its repository, for the status and the alerts. From cluster version 7 on, the stores
+-- What `backup follow` tells the cluster about its repository, for the status and the alerts. The stores
 -- keep their changes until this report says that the repository has them.
 
 local cli = require 'cli'
@@ -28,10 +28,6 @@ local TRIES = 5
 ---@return table?
 local function own_record(self, status)
   local name, without_id = self.progress.fixed.repository, identity.record_in(status, '')
-  if not status.repositories and status.changes_time then -- a node of release 0.6
-    local time_ms = native.parse_time(status.changes_time)
-    without_id = { repository = status.changes_repository, time_ms = time_ms, reported_ms = status.reported_ms }
-  end
   return without_id and without_id.repository == name and without_id or identity.record_in(status, self.id.id)
 end
 
@@ -87,9 +83,8 @@ local function learn(self, status)
 end
 
 ---@param self repository.Report
----@return table?
+---@return table
 local function fields_of_repository(self)
-  if not self.status.can_register then return nil end
   local own = identity.record_in(self.status, self.id.id) or {}
   local gap = self.gap or { from_ms = own.gap_from_ms, to_ms = own.gap_to_ms }
   return {
@@ -110,7 +105,7 @@ function report:send(edit)
     if edit then edit(kept, status) end
     learn(self, status)
     self.progress:take_over(status)
-    local is_first = status.can_register and not identity.record_in(status, self.id.id) -- the cluster may have too many
+    local is_first = not identity.record_in(status, self.id.id) -- the cluster may have too many
     local answer = is_first and replace(kept:encode()) or cli.quietly(replace, kept:encode())
     if not answer then return false end
     if answer.stamp then

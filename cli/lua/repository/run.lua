@@ -249,7 +249,7 @@ end
 ---@return string?
 local function announce(r, held, status, made)
   local id = registered_id(r.repo, status)
-  if not (status.can_register and (id or is_followed(r.repo, held))) then return nil end
+  if not (id or is_followed(r.repo, held)) then return nil end
   if id and made.forgotten and receipts.of(status):last_begun(id) <= u64(made.forgotten) then id = nil end
   local function confirm()
     local age_ms = math.max(math.floor(now_ms() - made.created_ms), 0)
@@ -269,7 +269,7 @@ end
 ---@return string? incomplete  what it is known to lack
 local function make(r, held)
   local repo, began_ms = r.repo, now_ms()
-  local recent = archive.exists(repo) and cli.quietly(archive.list, repo, stamps.of_ms(began_ms + (r.cluster.offset_ms or 0))) or {}
+  local recent = archive.exists(repo) and cli.quietly(archive.list, repo, stamps.of_ms(began_ms + r.cluster.offset_ms)) or {}
   local made, checksums = upload(r, held), repo.keys.checksums
   local file, incomplete = last_changes(r), made.incomplete
   made.incomplete = incomplete and 1

@@ -110,6 +110,5 @@ return function(given)
   end
   cli.catch_interrupts(true)
   local status = progress.read()
-  if not status.owner then cli.fail(cli.NO, 'a standby needs cluster version 6: upgrade all stores, and run flotilla cluster finalize') end
   return (given.follow and follow or promote)(s, given, status)
 end

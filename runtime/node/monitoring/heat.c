@@ -101,7 +101,7 @@ static void follow_leader(struct node_heat *h)
         h->former_leader = leader;
     pd_stats(n->pd, &h->counted);
     if (now < h->next_request || leader == 0 ||
-        (!h->details_until != 0 && n->config.http.address[0] == '\0'))
+        (h->details_until == 0 && n->config.http.address[0] == '\0'))
         return;
     h->next_request = now + (h->day.count == 0 ? RETRY_NS : DAY_STEP_MS * MS);
     request_columns(h, leader);
@@ -113,7 +113,7 @@ static void follow_leader(struct node_heat *h)
 static bool ask_next_peer(struct node_heat *h)
 {
     struct pd_region_view r;
-    if (!h->details_until != 0 || !pd_find_region(h->node->pd, REGION_SYSTEM, &r))
+    if (h->details_until == 0 || !pd_find_region(h->node->pd, REGION_SYSTEM, &r))
         return false;
     if (h->former_leader != 0 && r.peer_count == 1) { /* the only replica has moved here */
         request_columns(h, h->former_leader);

@@ -515,8 +515,6 @@ bool redis_may_get_events(struct redis_conn *c, struct bytes channel);
 
 /* `is_loaded`: by SCRIPT LOAD. */
 void redis_script_add(struct redis_conn *c, struct bytes source, bool is_loaded);
-/* Returns true if the next call must carry the sources of its scripts, and not only their names. */
-bool redis_sends_sources(const struct redis_conn *c);
 /* Appends an entry of session.scripts (lua/redis/sources.lua), unless the script is unknown, or was appended with the
  * same `mark` before. Returns whether it did. */
 bool redis_script_put(struct redis_conn *c, struct bytes sha1, uint64_t mark, struct buf *out);

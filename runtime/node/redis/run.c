@@ -463,7 +463,7 @@ static bool must_wait(struct redis_conn *c, const struct batch *b)
         redis_charge(c, b->count * OUTSIDER_COMMAND_NS + b->bytes * OUTSIDER_BYTE_NS);
     }
     c->progress.needs_turn =
-        (b->flags & REDIS_HAS_SHA1) != 0 && redis_sends_sources(c) && !redis_memory_take_turn(c);
+        (b->flags & REDIS_HAS_SHA1) != 0 && c->progress.needs_sources && !redis_memory_take_turn(c);
     return c->progress.needs_turn;
 }
 

@@ -107,11 +107,6 @@ void redis_script_add(struct redis_conn *c, struct bytes source, bool is_loaded)
         drop_oldest(r, claims_most(r));
 }
 
-bool redis_sends_sources(const struct redis_conn *c)
-{
-    return c->progress.needs_sources;
-}
-
 bool redis_script_put(struct redis_conn *c, struct bytes sha1, uint64_t mark, struct buf *out)
 {
     struct script *s = find(c->owner, sha1);
@@ -122,7 +117,7 @@ bool redis_script_put(struct redis_conn *c, struct bytes sha1, uint64_t mark, st
         note_use(c->account, claim);
     s->mark = mark;
     resp_add_argument(out, BYTES(s->name));
-    if (redis_sends_sources(c))
+    if (c->progress.needs_sources)
         resp_add_argument(out, bytes_from(s->source, s->len));
     else
         must_append(out, BYTES("\xc3")); /* true */

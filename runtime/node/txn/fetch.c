@@ -160,7 +160,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
     PB_ENCODE(body, PB(TxnFetchRequest, .namespace_id = f->ns, .key = to_pb(span->start),
                        .end_key = to_pb(span->end), .one_key = span->is_key, .limit = span->limit,
                        .reverse = span->down, .since = f->since, .snapshot = f->snapshot,
-                       .keeps_overdue = f->keeps_overdue, .renew = f->kind == TXN_FETCH_RENEW,
+                       .keeps_overdue = true, .renew = f->kind == TXN_FETCH_RENEW,
                        .release = f->kind == TXN_FETCH_RELEASE));
 }
 
@@ -222,7 +222,6 @@ void txn_fetch(struct node_txn *t, struct txn_fetch *f)
                                             .decode_response = decode_response,
                                             .gives_up = fan_out_has_tried_enough,
                                             .ended = ended };
-    f->keeps_overdue = true;
     f->fan = (struct fan_out){ .ops = &ops, .ns = f->ns, .count = 1 };
     f->fan.deadline = f->origin != NULL ? f->origin->deadline : 0;
     txn_fan_out(t, &f->fan, f->origin);

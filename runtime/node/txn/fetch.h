@@ -22,7 +22,6 @@ struct txn_fetch {
 
     uint64_t read_stamp; /* set before `done` */
 
-    bool keeps_overdue; /* private */
     struct fan_out fan;
 };
 void txn_fetch(struct node_txn *t, struct txn_fetch *f);

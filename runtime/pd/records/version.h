@@ -20,10 +20,7 @@ struct pd;
 
 /* The versions that features need. The numbers are stored and sent. */
 enum {
-    PD_VERSION_FLOOR = 7, /* a PD leader has at least this version, whatever its rows say */
-    PD_VERSION_FIRST = 1,
-    PD_VERSION_MACHINES = 4,
-    PD_VERSION_REPOSITORIES = 7,
+    PD_VERSION_FLOOR = 7,        /* a PD leader has at least this version, whatever its rows say */
     PD_VERSION_MANY_REVOKED = 8, /* earlier nodes read at most 1,000 revocations */
     PD_VERSION_LIVE_SIZES = 8,   /* the saved sizes of regions have their live bytes */
     PD_VERSION_PLACED = 8,       /* writes to a namespace wait until its hard rules hold */

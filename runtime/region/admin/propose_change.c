@@ -346,7 +346,7 @@ err_t region_change_peers(struct region_store *rs, uint64_t id, struct region_ep
         rc = check_changes(r, changes, n, e);
     /* New voters could elect a leader without any voter that has confirmed a safe time. Its stamps must be above that
      * time, so the log gets such a stamp first: a change of peers has none of its own. */
-    if (rc == ERR_OK && rs->safe.binds_stamps)
+    if (rc == ERR_OK)
         rc = propose_stamped(r, /* kind */ 0, /* body */ NULL, e);
     if (rc != ERR_OK)
         return rc;

@@ -4,8 +4,8 @@
  *   old store   replays its log to the end  --rows-->  this store, which has replayed the same entries into holes
  *
  * The rows are the right ones if the region has applied no entry with a later stamp. So a waiting region refuses all
- * that needs a stamp: writes, splits and merges. It gives no snapshot, and neither adds nor removes a member. But a whole
- * learner becomes a voter, and heals it. */
+ * that needs a stamp: writes, splits and merges. It gives no snapshot, and neither adds nor removes a member. But a
+ * whole learner becomes a voter, and heals it. */
 #pragma once
 
 #include "region/region.h"

@@ -41,7 +41,6 @@ struct region_safe_store {
     uint64_t reported_at;               /* rs->ticks of these */
     /* rs->ticks until which it needs REGION_SAFE_SAVED; until which another store does */
     uint64_t wants_saved_until, saves_until;
-    bool binds_stamps; /* always */
 };
 
 /* Returns the replica's safe time, which is at least r->applied_hlc.

@@ -265,7 +265,8 @@ void engine_rocks_pace_update(struct engine *engine, uint64_t level0_files, bool
 /* Return a numeric property of the database, or its sum over all families; 0 if it cannot be read. */
 uint64_t engine_rocks_property(struct engine *engine, const char *name);
 uint64_t engine_rocks_property_sum(struct engine *engine, const char *name);
-static inline uint64_t family_property(struct engine *engine, size_t family, const char *name)
+static inline uint64_t engine_rocks_cf_property(struct engine *engine, size_t family,
+                                                const char *name)
 {
     uint64_t value = 0;
     return rocksdb_property_int_cf(engine->db, engine->handles[family], name, &value) == 0 ? value

@@ -113,7 +113,7 @@ static void guess_statistics(struct family *f, int level)
             count_beyond(sums, "# entries=", now.puts + count_beyond(sums, "# deletions=", 0));
         now.deletions = count_beyond(sums, "# deletions=", now.deletions);
         rocksdb_free(sums);
-        if (family_property(f->engine, f->id, FILES_VERSION) != f->version)
+        if (engine_rocks_cf_property(f->engine, f->id, FILES_VERSION) != f->version)
             return;
         *rest = now;
     }
@@ -156,10 +156,11 @@ static uint64_t live_bytes(struct family *f, const struct garbage_file *range, u
     };
     must(engine_rocks_scan(engine, &scan, &rows, NULL));
     /* checked only now, so that this holds for what the iterator sees */
-    f->needs_scan = family_property(engine, f->id, MEMTABLE_ROWS) > 0;
+    f->needs_scan = engine_rocks_cf_property(engine, f->id, MEMTABLE_ROWS) > 0;
     bool exact =
-        !f->needs_scan && family_property(engine, f->id, "rocksdb.num-immutable-mem-table") == 0 &&
-        family_property(engine, f->id, FILES_VERSION) == f->version &&
+        !f->needs_scan &&
+        engine_rocks_cf_property(engine, f->id, "rocksdb.num-immutable-mem-table") == 0 &&
+        engine_rocks_cf_property(engine, f->id, FILES_VERSION) == f->version &&
         engine_rocks_property(engine, ROCKS_SNAPSHOTS) == engine_rocks_iter_has_snapshot(rows);
     uint64_t sum = 0;
     for (struct bytes key, value;
@@ -190,7 +191,7 @@ static uint64_t most_writes(struct family *f, const struct garbage_cost *cost, u
         return cost->most_writes;
     /* Rows of mixed sizes mislead the estimate. So one scan is tried against it, if that needs no flush. */
     if (lacks + likely > cost->most_writes &&
-        (f->scanned_in_vain || family_property(f->engine, f->id, MEMTABLE_ROWS) > 0))
+        (f->scanned_in_vain || engine_rocks_cf_property(f->engine, f->id, MEMTABLE_ROWS) > 0))
         return cost->most_writes;
     uint64_t live = live_bytes(f, &cost->all, cost->most_writes - lacks - cost->most_hidden);
     return live != UINT64_MAX ? live + cost->most_hidden : cost->most_writes;
@@ -323,8 +324,9 @@ static uint64_t level_bytes(const struct family *f, int level)
 static uint64_t size_out_of_reach(const struct family *f)
 {
     uint64_t bytes = 0, row_bytes = 0;
-    uint64_t deletions = family_property(f->engine, f->id, "rocksdb.num-deletes-active-mem-table") +
-                         family_property(f->engine, f->id, "rocksdb.num-deletes-imm-mem-tables");
+    uint64_t deletions =
+        engine_rocks_cf_property(f->engine, f->id, "rocksdb.num-deletes-active-mem-table") +
+        engine_rocks_cf_property(f->engine, f->id, "rocksdb.num-deletes-imm-mem-tables");
     for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++) {
         uint64_t puts = g->entries - g->deletions;
         if (puts > g->deletions && g->bytes / puts > row_bytes)
@@ -428,7 +430,7 @@ static void set_options(struct family *f, uint64_t level_size, enum rocks_level0
     s->level_bytes[f->id] = level_size;
     s->level0[f->id] = level0;
     s->is_held[f->id] = holds;
-    f->tree.base_level = (int)family_property(engine, f->id, "rocksdb.base-level");
+    f->tree.base_level = (int)engine_rocks_cf_property(engine, f->id, "rocksdb.base-level");
 }
 
 /* Sets the size of the levels, from which the costs of compactions follow, and holds a family that lacks room. The size
@@ -444,7 +446,7 @@ static void prepare_family(struct family *f, bool goes_on)
     set_options(f, size, f->fits || level0 == LEVEL0_EAGER ? level0 : LEVEL0_HELD,
                 f->fits ? s->is_held[f->id] : !goes_on);
     f->has_own_plans =
-        !f->fits && family_property(f->engine, f->id, "rocksdb.compaction-pending") != 0;
+        !f->fits && engine_rocks_cf_property(f->engine, f->id, "rocksdb.compaction-pending") != 0;
 }
 
 /* Lets RocksDB compact, if the family is free or steered. */
@@ -558,7 +560,7 @@ static bool merge_for_reads(struct family *f)
     enum { TIMES_READ = 4, UPPER_SHARE = 8, UPPER_MIN = 2 << 20 };
     struct engine *engine = f->engine;
     bool *merging = &engine->space.merging[f->id];
-    uint64_t upper = family_property(engine, f->id, "rocksdb.cur-size-active-mem-table"),
+    uint64_t upper = engine_rocks_cf_property(engine, f->id, "rocksdb.cur-size-active-mem-table"),
              all = upper;
     const struct garbage_file *largest = NULL; /* of level 0 */
     for (const struct garbage_file *g = f->tree.files; g < f->tree.files + f->tree.count; g++) {
@@ -572,7 +574,7 @@ static bool merge_for_reads(struct family *f)
         atomic_store(&engine->read_bytes[f->id], 0);
         *merging = false;
     } else if (*merging) {
-        *merging = family_property(engine, f->id, "rocksdb.num-immutable-mem-table") > 0;
+        *merging = engine_rocks_cf_property(engine, f->id, "rocksdb.num-immutable-mem-table") > 0;
         if (!*merging && largest != NULL)
             (void)compact(f, largest);
     } else if (atomic_load(&engine->read_bytes[f->id]) >= TIMES_READ * all) {
@@ -618,9 +620,10 @@ static bool needs_flush(const struct family *f, unsigned calls)
 {
     struct garbage_file memtable = {
         .level = GARBAGE_MEMTABLE,
-        .bytes = family_property(f->engine, f->id, "rocksdb.cur-size-active-mem-table"),
-        .entries = family_property(f->engine, f->id, MEMTABLE_ROWS),
-        .deletions = family_property(f->engine, f->id, "rocksdb.num-deletes-active-mem-table"),
+        .bytes = engine_rocks_cf_property(f->engine, f->id, "rocksdb.cur-size-active-mem-table"),
+        .entries = engine_rocks_cf_property(f->engine, f->id, MEMTABLE_ROWS),
+        .deletions =
+            engine_rocks_cf_property(f->engine, f->id, "rocksdb.num-deletes-active-mem-table"),
     };
     unsigned *hiding_for = &f->engine->space.hiding_for[f->id];
     bool hides = f->needs_scan || garbage_gain(&f->tree, &memtable) >= GAIN_MIN;
@@ -685,7 +688,7 @@ static struct survey survey(struct engine *engine)
     for (enum engine_family i = 0; i < ENGINE_FAMILIES; i++) {
         if (engine->tombstone_levels[i] != 0)
             engine_rocks_find_tombstones(engine, i);
-        ret.versions[i] = family_property(engine, i, FILES_VERSION);
+        ret.versions[i] = engine_rocks_cf_property(engine, i, FILES_VERSION);
     }
     ret.files = rocksdb_livefiles(engine->db);
     last->files = (unsigned)rocksdb_livefiles_count(ret.files);
@@ -731,8 +734,9 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
         }
         *flush = merge_small_files(&f) || *flush;
         release_family(&f, goes_on);
-        r->is_busy = r->is_busy || f.starts > 0 ||
-                     (f.fits && family_property(engine, id, "rocksdb.compaction-pending") != 0);
+        r->is_busy =
+            r->is_busy || f.starts > 0 ||
+            (f.fits && engine_rocks_cf_property(engine, id, "rocksdb.compaction-pending") != 0);
         free(f.tree.files);
     }
     s->running_bytes = u64_max(s->running_bytes, automatic);

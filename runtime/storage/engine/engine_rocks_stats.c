@@ -16,7 +16,7 @@ uint64_t engine_rocks_property_sum(struct engine *engine, const char *name)
 {
     uint64_t sum = 0;
     for (size_t i = 0; i < engine->handle_count; i++)
-        sum += family_property(engine, i, name);
+        sum += engine_rocks_cf_property(engine, i, name);
     return sum;
 }
 
@@ -25,7 +25,7 @@ uint64_t engine_rocks_unflushed_bytes(struct engine *engine)
     uint64_t bytes = engine->front.tables.waiting_bytes;
     for (size_t i = 0; i < engine->handle_count; i++)
         bytes += i != ENGINE_TICK /* its filling takes no space */
-                     ? family_property(engine, i, MEMTABLES_BYTES)
+                     ? engine_rocks_cf_property(engine, i, MEMTABLES_BYTES)
                      : 0;
     return bytes;
 }
@@ -68,8 +68,8 @@ void engine_rocks_stats(struct engine *engine, struct engine_stats *ret)
 {
     uint64_t most_in_level0 = 0;
     *ret = (struct engine_stats){
-        .history_bytes = family_property(engine, ENGINE_HISTORY, ROCKS_FILES_BYTES) +
-                         family_property(engine, ENGINE_HISTORY, MEMTABLES_BYTES),
+        .history_bytes = engine_rocks_cf_property(engine, ENGINE_HISTORY, ROCKS_FILES_BYTES) +
+                         engine_rocks_cf_property(engine, ENGINE_HISTORY, MEMTABLES_BYTES),
         .memtable_bytes =
             engine_rocks_property_sum(engine, MEMTABLES_BYTES) + engine->front.tables.bytes,
         .block_cache_bytes = engine_rocks_property(engine, "rocksdb.block-cache-usage") +
@@ -103,7 +103,7 @@ struct garbage_tree engine_rocks_tree(struct engine *engine, enum engine_family 
 {
     struct garbage_tree tree = { 0 };
     int count = rocksdb_livefiles_count(all);
-    tree.base_level = (int)family_property(engine, family, "rocksdb.base-level");
+    tree.base_level = (int)engine_rocks_cf_property(engine, family, "rocksdb.base-level");
     tree.files = calloc((size_t)count + 1, sizeof *tree.files);
     for (int i = 0; tree.files != NULL && i < count; i++) {
         if (strcmp(rocksdb_livefiles_column_family_name(all, i), engine_family_name(family)) != 0)

@@ -294,7 +294,6 @@ static err_t open_parts(struct storage *store, const struct err *damage, struct 
     if (rc == ERR_OK)
         apply_set_sessions_max(store->apply, store->config.sessions_max,
                                store->config.limits.sessions_in_memory);
-    store->min_version = store->ident.min_version;
     if (rc == ERR_OK)
         rc = changes_open(store, e);
     if (rc == ERR_OK)
@@ -362,12 +361,6 @@ static void set_default_limits(struct storage_limits *l)
     assert(l->read_records <= STORE_READ_RECORDS_MAX);
 }
 
-static void use_version(struct storage *store, uint32_t min_version)
-{
-    store->min_version = min_version;
-    store_limit_relocation(store, min_version);
-}
-
 /* `damage`: what the attempt before has found; it gets what this one finds. */
 static err_t try_open(struct env *env, const struct storage_config *config, struct err *damage,
                       struct storage **ret, struct err *e)
@@ -381,15 +374,14 @@ static err_t try_open(struct env *env, const struct storage_config *config, stru
     store->db_path = store_path_join(store->path, "db");
     store->wal_path = store_path_join(store->path, "wal");
     store->log_to = config->log;
+    store->relocate_bytes_max = WAL_BATCH_LARGEST - WAL_BLOCK; /* leaves room for the headers */
     err_t rc = store_check_config(config, e);
     if (rc == ERR_OK)
         rc = create_locks(store, e);
     if (rc == ERR_OK)
         rc = open_parts(store, damage, e);
-    if (rc == ERR_OK) {
-        use_version(store, store->ident.min_version);
+    if (rc == ERR_OK)
         rc = store_save_metas(store, /* is_exact */ false, e);
-    }
     *damage = store->damage.cause;
     if (store->doubt.has_order && rc == ERR_OK)
         rc = store_remove_mark(store, STORAGE_ORDER, e);
@@ -430,7 +422,6 @@ err_t storage_close(struct storage *store)
     if (store == NULL)
         return ERR_OK;
     struct err e = { 0 };
-    store_erase_before_close(store);
     if (storage_health(store, NULL) == ERR_OK) {
         err_t rc = store->ops->flush(store->engine, &e);
         storage_changes_sync(store); /* that of the last drain may have failed */
@@ -478,8 +469,6 @@ err_t storage_require_version(struct storage *store, uint32_t version, struct er
     ident.min_version = version;
     err_t rc = ident_write(store->env, path, &ident, e);
     free(path);
-    if (rc == ERR_OK)
-        use_version(store, version);
     return rc;
 }
 

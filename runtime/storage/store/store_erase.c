@@ -19,9 +19,8 @@ enum {
     WAIT_CALLS = 5,
     /* No file is dropped while a backup is open, and backups may overlap for ever. A sweep waits this long for them. */
     BACKUP_WAIT_CALLS = 60,
-    DROPS_MAX = 16,   /* of one call: other work waits for this thread */
-    ROW_BYTES = 200,  /* a delete costs about as much as reading this many bytes */
-    HIDES_VERSION = 6 /* earlier programs do not know hidden ranges */
+    DROPS_MAX = 16,  /* of one call: other work waits for this thread */
+    ROW_BYTES = 200, /* a delete costs about as much as reading this many bytes */
 };
 
 /* What a call may still do. */
@@ -188,12 +187,6 @@ bool storage_has_hidden_rows(const struct storage *store)
             store->ops->find_hidden(store->engine, family, BYTES(""), (struct bytes){ 0 }, &first);
     engine_hidden_free(&first);
     return found;
-}
-
-void store_erase_before_close(struct storage *store)
-{
-    if (store->min_version < HIDES_VERSION && storage_health(store, NULL) == ERR_OK)
-        erase_all_hidden(store, UNLIMITED);
 }
 
 /* ---- Dropped namespaces ----

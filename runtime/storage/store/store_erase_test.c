@@ -189,23 +189,20 @@ TEST(a_copy_enters_a_range_that_is_still_hidden)
     with_40_keys(copy_into_cleared_range);
 }
 
-TEST(rows_stay_hidden_after_a_restart_and_are_gone_before_an_older_program_may_start)
+TEST(rows_stay_hidden_after_a_restart)
 {
-    for (uint32_t version = 5; version <= 6; version++) {
-        char *dir = test_dir();
-        struct storage *store = bulk_open_rocks(dir);
-        bulk_fill(store, 0, 40);
-        store->min_version = version;
-        apply_on_keys(store, COMMAND_CLEAR, 5, 35);
-        storage_close(store);
-        store = bulk_open_rocks(dir);
-        CHECK_EQ(count_stored(store), version == 5 ? 10 : 40);
-        CHECK_MARK(store, 5, 35, '-');
-        run_seconds(store, 20);
-        CHECK_EQ(count_stored(store), 10);
-        storage_close(store);
-        free(dir);
-    }
+    char *dir = test_dir();
+    struct storage *store = bulk_open_rocks(dir);
+    bulk_fill(store, 0, 40);
+    apply_on_keys(store, COMMAND_CLEAR, 5, 35);
+    storage_close(store);
+    store = bulk_open_rocks(dir);
+    CHECK_EQ(count_stored(store), 40);
+    CHECK_MARK(store, 5, 35, '-');
+    run_seconds(store, 20);
+    CHECK_EQ(count_stored(store), 10);
+    storage_close(store);
+    free(dir);
 }
 
 static struct storage *late_store;

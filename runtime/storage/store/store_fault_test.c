@@ -800,25 +800,17 @@ static uint64_t first_segment(const struct fixture *fixture)
     return wal_index_region(&fixture->store->wal_index, 7)->places[0].segment;
 }
 
-/* A stalled region has 9 MiB of entries. Copying them to the end of the log takes a batch above WAL_BATCH_MAX, which
- * programs of the first release treat as damage. So until the upgrade is finalized, the store must leave the entries in
- * their old segments. */
-TEST(large_batches_are_written_only_after_the_upgrade_is_finalized)
+/* A stalled region has 9 MiB of entries. Copying them to the end of the log takes a batch above WAL_BATCH_MAX. */
+TEST(entries_above_an_ordinary_batch_are_rewritten)
 {
-    struct fixture fixture = fixture_new(18);
+    struct fixture fixture = fixture_ready(18);
     struct err e = { 0 };
-    struct storage_ident ident = { .store_id = 7, .incarnation = 1, .min_version = 1 };
-    CHECK_OK(storage_init(fixture.env, &fixture.config, &ident, NULL, &e), e);
-    fixture_reopen(&fixture);
     struct stalled stalled = { .regions = 1, .entries = 9, .bytes = 1 << 20 };
     uint8_t *data = calloc(1, stalled.bytes);
     put_stalled(&fixture, &stalled, data);
     uint64_t before = first_segment(&fixture);
     for (unsigned i = 0; i < 600; i++)
         fixture_put(&fixture, "a", "1");
-    CHECK_OK(solo_maintain(fixture.store, &e), e);
-    CHECK_EQ(first_segment(&fixture), before);
-    CHECK_OK(storage_require_version(fixture.store, 2, &e), e);
     CHECK_OK(solo_maintain(fixture.store, &e), e);
     CHECK(first_segment(&fixture) > before);
     expect_stalled(&fixture, &stalled, data);

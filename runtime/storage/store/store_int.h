@@ -58,7 +58,6 @@ struct storage {
     struct guard guard;
     struct env_file *lock_file;
     struct storage_ident ident;
-    _Atomic uint32_t min_version; /* in the file IDENT now; `ident` is that of the start */
     struct logger *log_to;
 
     struct store_stage log_stage;
@@ -72,7 +71,7 @@ struct storage {
     struct unapplied unapplied;
     /* The still needed entries of a stalled region (for example one without quorum) are copied to the end of the log
      * only if they have at most this many bytes (store_relocate.c). Tests make it small. */
-    _Atomic size_t relocate_bytes_max;
+    size_t relocate_bytes_max;
     /* for records that the store writes by itself: copies of live records from a segment that it frees, and the mark of
      * a clean stop */
     struct wal_batch batch;
@@ -279,9 +278,6 @@ void store_begin_bulk_write(struct storage *store);
 /* If stalled regions (for example without quorum) still need entries in the oldest segment, copies these entries to the
  * end of the log, so that the segment can be freed (store_relocate.c). `*moved`: some were copied. */
 MUST_USE err_t store_relocate_stalled(struct storage *store, bool *moved, struct err *e);
-/* Sets relocate_bytes_max so that programs whose STORAGE_VERSION is `min_version` can read the log. Any thread;
- * also outside `store->log_stage`. */
-void store_limit_relocation(struct storage *store, uint32_t min_version);
 
 /* store_apply.c: for recovery at a start. Like storage_apply_run(), but an error does not mark the store as failed. */
 MUST_USE err_t store_apply_for_recovery(struct storage *store, struct storage_apply *apply,
@@ -315,8 +311,6 @@ MUST_USE err_t store_erase_files(struct storage *store, const struct range_part 
 /* Empties the hidden ranges among these keys, so that a copy can enter. Errors as for storage_delete_range(). */
 MUST_USE err_t store_erase_hidden_in(struct storage *store, const struct storage_range *keys,
                                      struct err *e);
-/* Empties all hidden ranges, if a program that does not know them may open the store next. */
-void store_erase_before_close(struct storage *store);
 /* Called for each applied command, inside the critical section `store->applying`. */
 void store_erase_note(struct storage *store, const struct command *command);
 /* Frees some rows of cleared namespaces. Call it about once a second, on the thread that imports rows. */

@@ -18,8 +18,6 @@
 enum {
     READ_BYTES = 4 << 20,  /* bytes of one read */
     ENTRIES_MAX = 1 << 20, /* a region with more unreleased entries is not rewritten */
-    /* programs can read batches above WAL_BATCH_MAX if their STORAGE_VERSION is at least this */
-    LARGE_BATCHES_VERSION = 2,
 };
 
 /* All unreleased entries of a region, and its hard state. */
@@ -126,15 +124,4 @@ err_t store_relocate_stalled(struct storage *store, bool *moved, struct err *e)
     free(bytes);
     storage_records_free(records);
     return rc;
-}
-
-void store_limit_relocation(struct storage *store, uint32_t min_version)
-{
-    size_t batch = min_version < LARGE_BATCHES_VERSION ? WAL_BATCH_MAX : WAL_BATCH_LARGEST;
-    env_lock_enter(store->wal_index_lock);
-    store->relocate_bytes_max = batch - WAL_BLOCK; /* one block less leaves room for the headers */
-    /* entries that were too large may be small enough now */
-    map_for_each(entry, &store->wal_index.regions)
-        ((struct wal_index_region *)entry->value)->too_large_from = 0;
-    env_lock_leave(store->wal_index_lock);
 }

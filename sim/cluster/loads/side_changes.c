@@ -37,7 +37,7 @@ struct changes {
     /* The first report to the PD leader that has not failed. Once it has ended, the repository's record is durable. */
     struct sim_command *report;
     bool is_protected; /* all stores have known the repository, and had the changes above `reach` */
-    bool is_unregistered; /* like a process of release 0.6 */
+    bool is_unregistered; /* like a process that does not reach the PD leader */
     uint64_t away_until;  /* true time */
     bool has_damaged;     /* a file of a change log */
     bool is_last;         /* the other loads have finished */

@@ -45,7 +45,6 @@ local receipts = require 'repository.receipts'
 ---@field stamp any         the cluster's clock at the last commit
 ---@field id string         begins the names of the records of this process
 ---@field name string       of the present record
----@field is_checked boolean  the nodes have backup.change_standby
 ---@field repository string
 ---@field alert_after_ms number
 ---@field problem string?   for `backup status`
@@ -117,7 +116,7 @@ function token:try_commit(changed, rows)
     owner = name, replaces = self.name, state = native.to_json(state), repository = self.repository,
     time_ms = math.floor(state.done_ms),
     alert_after_ms = (state.replaced or self.is_urgent) and 1 or self.alert_after_ms,
-    problem = self.problem or obstacle and obstacle .. ', so it cannot be promoted', not_promotable = self.is_checked and obstacle or nil,
+    problem = self.problem or obstacle and obstacle .. ', so it cannot be promoted', not_promotable = obstacle,
   })
   if not result.is_owner then return false end
   token.merge(self.state, changed)
@@ -152,7 +151,7 @@ function token:take(promotes)
     was_unlimited = state ~= nil and state.granted_by ~= status.owner
     self.state = state or { phase = 'loading', generation = '', client = ('%.0f'):format(1 + tonumber(token.random_hex(6), 16)) }
     self.state.done_ms = self.state.done_ms or native.describe_process().now_ms
-    self.name, self.used, self.is_checked = status.owner, u64(self.state.token or 0), status.can_register == true
+    self.name, self.used = status.owner, u64(self.state.token or 0)
   until self:try_commit(nil, was_unlimited and math.huge or 0)
   if was_unlimited then
     cli.sleep(CLOCK_MS)
@@ -176,10 +175,6 @@ end
 ---@param arguments table
 ---@return table
 function token:call(command, arguments)
-  if not self.is_checked then
-    self:commit()
-    return cli.call(command, arguments)
-  end
   local answer = cli.call('backup.change_standby', { owner = self.name, command = command, arguments = arguments })
   if not answer.is_owner then error(token.TAKEN_OVER) end
   return answer.result
