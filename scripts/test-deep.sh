@@ -16,7 +16,7 @@ minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds old-seeds sim-compilers kill-rounds power-cuts copy-cuts node-faults shards bank-rounds queue-rounds
     redis-programs redis-backlog redis-seeds split-seeds redis-million continents
-    fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
+    disk-seeds fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
     echo "usage: scripts/test-deep.sh MINUTES [KIND]..." >&2
@@ -132,6 +132,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     [ -n "${rounds[redis-million]:-}" ] || run_kind redis-million 1 tests/redis/redis_million.sh
     [ -n "${rounds[continents]:-}" ] || run_kind continents 5 tests/continents/run.sh sun lossy slow broken cut
     run_kind copy-cuts 10 tests/power/copies.sh 10 "$seed"
+    run_kind disk-seeds 12 tests/disk/run.sh --jobs $((2 * jobs)) "$seed-$((seed + 11))"
     run_kind fsyncgate 1 tests/power/fsyncgate.sh
     run_kind upgrades 1 tests/upgrade/gate-upgrade.sh
     run_kind upgrades 1 tests/upgrade/gate-upgrade-users.sh

@@ -6,8 +6,7 @@
  *
  * 1. The files are synced before the engine gets the rows of their changes, and each engine batch records where the
  *    change log ends. A start cuts it off there, and applying the entries again restores the rest.
- * 2. No error of the change log fails a write. Without room on the disk, or in a directory that release 0.6 may open,
- *    the blocks stay in memory.
+ * 2. No error of the change log fails a write. Without room on the disk, the blocks stay in memory.
  * 3. The change log has every change above its floor, except as its notes say. Dropping a block raises the floor.
  *
  * All functions are for any thread. */
