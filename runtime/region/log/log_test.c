@@ -248,6 +248,37 @@ TEST(log_grows_only_while_a_majority_has_room)
     buf_free(&body);
 }
 
+TEST(log_of_a_full_follower_that_lacks_nothing_is_not_behind)
+{
+    struct cluster *c = cluster_new(10);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    fill_to_4_percent(c, f);
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    hand_over(c, 1, third_member(c, m, f));
+    run_for(c, 10 * SECOND);
+    CHECK_EQ(info_of(f, 1).last, info_of(m, 1).last);
+    CHECK(!region_disk_space_report(f->regions).falls_behind);
+    cluster_free(c);
+}
+
+TEST(log_grows_without_a_short_voter_whose_disk_hangs)
+{
+    struct cluster *c = cluster_new(10);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    uint64_t available, total;
+    CHECK_EQ(env_disk_free(f->env, "/store", &available, &total, NULL), ERR_OK);
+    sim_disk_set_capacity(f->disk, total - available + (10 << 20));
+    run_for(c, 3 * SECOND);
+    sim_world_stall_lane(f->world, ENV_LANE_LOG, 100 * SECOND);
+    for (int i = 0; i < 100; i++)
+        (void)put_now(c, m, "k", "v");
+    run_for(c, 10 * SECOND);
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    run_for(c, 100 * SECOND);
+    settle(c, 1, STORES_1_TO_3);
+    cluster_free(c);
+}
+
 /* Nodes may have log segments of different sizes, and each must log every entry that a leader accepts. */
 TEST(log_follower_with_smaller_segments_accepts_all_entries_of_its_leader)
 {

@@ -260,10 +260,14 @@ err_t region_disk_space_admit(struct region *r, struct region_write *w, bool gro
 
 /* ---- Followers ---- */
 
+static bool has_lasted(const struct region_store *rs, uint64_t since)
+{
+    return since != 0 && env_now(rs->env) - since > BEHIND_NS;
+}
+
 static bool is_behind(const struct region_store *rs)
 {
-    uint64_t since = rs->maintenance.disk.refuses_since;
-    return since != 0 && env_now(rs->env) - since > BEHIND_NS;
+    return has_lasted(rs, rs->maintenance.disk.refuses_since);
 }
 
 /* Values would use up the room of the compactions, and keep the disk full for good. So they get it only if their region
@@ -293,6 +297,8 @@ static bool entries_pass(struct region *r, const struct raft_msg *m, uint32_t n)
 uint32_t region_disk_space_take_entries(struct region *r, const struct raft_msg *m, uint32_t n)
 {
     struct region_disk_space *d = &r->rs->maintenance.disk;
+    if (n == 0)
+        return 0;
     while (n > 0 && !entries_pass(r, m, n))
         n /= 2;
     if (n == 0 && d->refuses_since == 0)
@@ -311,7 +317,7 @@ struct region_disk_report region_disk_space_report(const struct region_store *rs
     return (struct region_disk_report){
         .room = 1 + (room > taken && !is_stuck ? room - taken : 0),
         .is_full = rs->stats.disk_full,
-        .falls_behind = is_stuck || is_behind(rs),
+        .falls_behind = is_stuck || is_behind(rs) || has_lasted(rs, rs->stats.sync_began),
     };
 }
 
