@@ -47,6 +47,9 @@ struct region_log {
     /* the last entry of a member that could decide a dispute, and the tick until which the log waits for it */
     raft_index awaited;
     uint64_t awaited_until;
+    /* `replicated` at the last look at a long log, and how long it has stood still (disk_space.c) */
+    raft_index still_at;
+    unsigned still_seconds;
     raft_index released;           /* the store may delete the log's entries up to here */
     bool has_snapshot;             /* the log still has this replica's record SNAPSHOT */
     struct region_entries entries; /* in memory */

@@ -103,6 +103,26 @@ TEST(a_log_that_outgrows_the_store_is_given_up)
     cluster_free(c);
 }
 
+/* The learner's store refuses its snapshots, and the region has only a few entries since. */
+TEST(a_learner_on_a_full_disk_does_not_keep_the_log)
+{
+    struct cluster *c = cluster_with_segments(6, MEMBERS + 1, /* behind_max */ 0, SEGMENT);
+    struct machine *full = machine(c, MEMBERS + 1);
+    uint64_t available, total;
+    split_at(c, 1, "c", 20);
+    split_at(c, 20, "h", 30);
+    write_and_flush(c, 20, "c", NULL);
+    CHECK_EQ(env_disk_free(full->env, "/store", &available, &total, NULL), ERR_OK);
+    full->regions->config.disk_reserve_percent = 10;
+    sim_disk_set_capacity(full->disk, (total - available) * 100 / 96);
+    run_for(c, 3 * SECOND);
+    change_one(c, 20, RAFT_CC_LEARNER, 4000, full->id);
+    write_values(c, 30, 'h', 4 * ROWS, 1);
+    CHECK_EQ(info_of(full, 20).id, 0);
+    CHECK(segments_of(leader_of(c, 20)) <= USUAL_SEGMENTS);
+    cluster_free(c);
+}
+
 TEST(voters_get_their_snapshots_before_a_learner)
 {
     struct cluster *c = cluster_of(5, MEMBERS, /* behind_max */ 2);

@@ -15,6 +15,7 @@ enum {
     COPIES = 3,                    /* of a write: in the log, flushed, and compacted */
     BACKOFF_MS = 100,
     AWAITED_BYTES = 8 << 20,
+    AWAITED_SECONDS = 10, /* one old entry keeps all later segments of the store's log */
     PAUSED_BYTES = 8 << 20,
     SHORT_BYTES = 1 << 30,  /* less room is reported to the other stores */
     LACKED_ENTRIES = 4,     /* by which deletes may be ahead of a voter without room */
@@ -324,6 +325,11 @@ struct region_disk_report region_disk_space_report(const struct region_store *rs
 bool region_disk_space_awaits_members(struct region *r)
 {
     struct region_store *rs = r->rs;
+    bool stands_still = r->log.replicated == r->log.still_at && r->log.replicated < r->applied;
+    r->log.still_seconds = stands_still ? r->log.still_seconds + 1 : 0;
+    r->log.still_at = r->log.replicated;
+    if (r->log.still_seconds > AWAITED_SECONDS)
+        return false;
     for (unsigned i = 0; i < r->meta.conf.n; i++) {
         if (r->meta.store[i] == rs->store_id)
             continue;

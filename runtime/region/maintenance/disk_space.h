@@ -43,5 +43,6 @@ MUST_USE err_t region_disk_space_admit(struct region *r, struct region_write *w,
 /* For a follower. Returns how many of the first `n` entries of an append have room. They count as received. */
 uint32_t region_disk_space_take_entries(struct region *r, const struct raft_msg *m, uint32_t n);
 struct region_disk_report region_disk_space_report(const struct region_store *rs);
-/* True if the members lack only a few entries, for which they are making room. A snapshot would need more. */
+/* Called once a second while the log is long. True if the members lack only a few entries, for which they are making
+ * room. A snapshot would need more. */
 bool region_disk_space_awaits_members(struct region *r);
