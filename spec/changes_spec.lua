@@ -394,6 +394,20 @@ describe('receipts', function()
     assert.is_false(stored(kept):cover(chain, file_of(chain, HOUR, 2 * HOUR + 1)))
   end)
 
+  it('notice an undone span, although another process has gone on after the rollback', function()
+    local kept, undone = receipts.of { state = '', owner = '' }, file_of(chain, HOUR, 2 * HOUR)
+    local later, slower = file_of(chain, 4 * HOUR, 5 * HOUR), file_of(chain, 4 * HOUR, 4 * HOUR + 1)
+    kept:add(chain, HOUR * MS, ID)
+    kept:add(chain, 4 * HOUR * MS, ID, true)
+    kept:add(chain, later.to, ID, true)
+    kept:add(chain, slower.to, ID)
+    kept = stored(kept)
+    for _, span in ipairs { file_of(chain, 0, HOUR), slower, later } do assert.is_false(kept:withdraw_if_undone(chain, span)) end
+    assert.is_true(kept:cover(chain, later))
+    assert.is_true(kept:withdraw_if_undone(chain, undone))
+    assert.is_false(stored(kept):cover(chain, undone) or stored(kept):cover(chain, later))
+  end)
+
   it('keep the last report of release 0.6 for the chains of all repositories', function()
     local kept = receipts.of { state = '', owner = 'x', reported_ms = HOUR }
     kept:add(other, 5 * HOUR * MS, ID)

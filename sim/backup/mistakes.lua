@@ -93,6 +93,10 @@ return {
     old = 'or f.report.status.repository == f.repo.place.name\n', new = '\n', seed = 14, stress = 'a loss after the first backup',
   },
   {
+    name = 'the receipt of a second process hides a rollback', module = 'repository.follow', shows_as = 'a new chain', seed = 19,
+    old = 'f.report.id.id, not has_kept_running)', new = 'f.report.id.id)',
+  },
+  {
     name = 'a backup takes the last good one for forgotten', module = 'repository.run',
     old = 'name and name < backup.name', new = 'name and name <= backup.name', shows_as = 'tells of a rollback', seed = 1,
     stress = 'backups without receipts',

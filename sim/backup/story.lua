@@ -26,6 +26,8 @@ local values = require 'backup.values'
 ---@field loaded_ms number?                the time of the last backup that it has begun to load
 ---@field views backup.Pair[]                itself, and perhaps the same with a second repository, which has no standby
 ---@field is_incomplete boolean?           somebody has dropped a namespace in the standby since the last calm
+---@field has_twins boolean?               two processes follow into the repository
+---@field mixed_ms number?                 the last rollback whose histories they have mixed
 ---@field is_over boolean?
 local story = {}
 
@@ -119,7 +121,8 @@ local function protect(world, first, repository, is_taken_over)
     local p = start(pair, 'run', first, { action = 'run', key = 'backup.key', ['new-cluster'] = is_taken_over and '' or nil })
     world:wait(math.huge, function() return p.code end)
   end
-  for _ = 1, world:pick { 1, 1, 2 } do
+  pair.has_twins = world:pick { false, false, true }
+  for _ = 1, pair.has_twins and 2 or 1 do
     serve(pair, 'follow', first, {
       action = 'follow', key = 'backup.key',
       every = world.stress == 'small queues' and '60s' or world:pick { '1s', '3s', '10s', '10s', '20s' },
@@ -180,6 +183,7 @@ local function calm(pair)
     checks.gaps(view)
   end
   soon('standby', function() return (pair.first:last_had(checks.try_promotion(pair) or '', true) or 0) > began end)
+  if pair.mixed_ms then soon('backup of a new chain', function() return table.remove(checks.listed(pair)).from_ms > pair.mixed_ms end) end
   pair.is_incomplete = false
   checks.standby(pair)
   world:count 'calms'

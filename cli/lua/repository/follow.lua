@@ -370,11 +370,13 @@ local function prove(f, plan, span)
   if must_look and not last then return UNLISTED end -- the stores keep the changes meanwhile
   last = last or {}
   local is_recorded = f.report:send(function(kept, status)
+    if kept:withdraw_if_undone(chain, f.saved) then f.unfiled.bytes = 0 end -- the chain has other changes for that time
+    kept:withdraw_if_undone(chain, last.file or f.saved)
     local has_backup = not (last.backup and is_forgotten(f, last.backup, kept, status))
       and not is_announced_in_vain(f, last.announced, kept, status)
     is_proven = has_backup and kept:cover(chain, f.saved) and kept:cover(chain, last.file or f.saved)
       or has_kept_running and not kept:find(chain) -- an operator has erased the record
-    if is_proven and span then kept:add(chain, span.to, f.report.id.id) end
+    if is_proven and span then kept:add(chain, span.to, f.report.id.id, not has_kept_running) end
   end)
   if not is_recorded then return UNRECORDED end
   if not is_proven then return end_chain(f, ROLLED_BACK) end
