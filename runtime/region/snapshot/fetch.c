@@ -430,6 +430,11 @@ static void write_part_run(struct env_job *job)
     disk_account_settle(account, f->rows.len);
 }
 
+static unsigned count_unfit(const struct region *r)
+{
+    return r->rs->ticks < r->unfit_until ? r->unfit_snapshots : 0;
+}
+
 /* Called when a part was written to the file: requests the next part, or installs the snapshot after the last one. */
 static void write_part_done(struct env_job *job)
 {
@@ -437,8 +442,10 @@ static void write_part_done(struct env_job *job)
     if (!job_ended(f))
         return;
     struct region *r = region_find(f->rs, f->offer.meta.id);
-    if (r != NULL && (f->rc != ERR_OK || f->last))
-        r->unfit_snapshots = f->rc == ERR_DISK_FULL ? r->unfit_snapshots + 1 : 0;
+    if (r != NULL && (f->rc != ERR_OK || f->last)) {
+        r->unfit_snapshots = f->rc == ERR_DISK_FULL ? count_unfit(r) + 1 : 0;
+        r->unfit_until = f->rs->ticks + (uint64_t)STUCK_ELECTIONS * f->rs->config.election_ticks;
+    }
     f->parts++;
     f->retries = 0;
     if (f->rc != ERR_OK || f->given_up)
@@ -569,8 +576,8 @@ static bool can_fetch(struct region_store *rs, const struct region_snapshot_offe
 static bool gives_way(struct region_store *rs, const struct region_snapshot_offer *o)
 {
     const struct region *r = region_find(rs, o->meta.id);
-    return r != NULL && r->unfit_snapshots >= UNFIT_MAX && r->damage == NULL &&
-           !region_needs_rows(r) && raft_last(r->raft) < o->index;
+    return r != NULL && count_unfit(r) >= UNFIT_MAX && r->damage == NULL && !region_needs_rows(r) &&
+           raft_last(r->raft) < o->index;
 }
 
 /* Handles an offer for which nothing has to be fetched: ignores it, responds that this replica already has the entries,
