@@ -39,6 +39,7 @@ for layer in $layers; do
         node/supervisor.c.o/*) ;;      # starts the processes of nodes, and has no node or env itself
         base/logger.c.o/write) ;;      # writes the log to standard error by default
         storage/engine_rocks.c.o/*) ;; # RocksDB uses the system directly
+        storage/engine_rocks_pause.c.o/*) ;; # reserves blocks for RocksDB's files
         *) say "$layer: $object calls $name() past env" ;;
         esac
     done < <(nm -A -u "$lib" 2>/dev/null | awk '{ split($1, a, ":"); print a[2], $NF }' | sed 's/@.*//' |

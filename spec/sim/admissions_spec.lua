@@ -1,8 +1,8 @@
 -- Writes to a new namespace wait for its hard rules. The load `residency` of `flotilla sim` searches the disks under faults.
 local sim = require 'flotilla.sim'
 
-local us, eu = { labels = { area = 'us', zone = 'nyc' } }, { labels = { area = 'eu', zone = 'fra' } }
-local par = { labels = { area = 'eu', zone = 'par' } }
+local function us(zone) return { labels = { area = 'us', zone = zone } } end
+local eu, par = { labels = { area = 'eu', zone = 'fra' } }, { labels = { area = 'eu', zone = 'par' } }
 local IN_EU = "may_hold = function(store) return store.labels.area == 'eu' end"
 
 local c
@@ -10,7 +10,7 @@ after_each(function() c:close() end)
 
 -- All other keys are on the stores 1 to 3, so a new namespace begins where it must not stay.
 local function open(fields)
-  c = sim.cluster { stores = { us, us, us, eu, eu, par }, rules = {
+  c = sim.cluster { stores = { us 'nyc', us 'sfo', us 'chi', eu, eu, par }, rules = {
     tenants = ("return { scope = { namespace = 'tenant-*' }, %s }"):format(fields),
     home = "return { prefer_replica = function(store) return store.labels.area == 'us' end }",
   } }
@@ -89,7 +89,7 @@ describe('a new namespace', function()
 
   for _, has_rows in ipairs { false, true } do
     it('takes no voter from the namespaces in whose region it begins, if they ' .. (has_rows and 'have rows' or 'are empty'), function()
-      c = sim.cluster { stores = { us, eu, par } }
+      c = sim.cluster { stores = { us 'nyc', eu, par } }
       c:namespace 'shop'
       if has_rows then c:put('k', 'v', 'shop') end
       c:script('rules/all.lua', ('return { %s }'):format(IN_EU))
@@ -104,7 +104,7 @@ describe('a new namespace', function()
   end
 
   it('moves before the rows that a rule moves, also those of the region in which it begins', function()
-    c = sim.cluster { stores = { us, us, us }, params = { repair = { moves_max = 1 } } }
+    c = sim.cluster { stores = { us 'nyc', us 'nyc', us 'nyc' }, params = { repair = { moves_max = 1 } } }
     for i = 10, 29 do c:put('k' .. i, 'v') end
     for i = 10, 29 do c:split('k' .. i) end
     c:admin('policy.pause', { repairs = true })
@@ -133,7 +133,7 @@ describe('a new namespace', function()
   end)
 
   it('does not wait for a rule that comes after it', function()
-    c = sim.cluster { stores = { us, us, us } }
+    c = sim.cluster { stores = { us 'nyc', us 'nyc', us 'nyc' } }
     c:namespace 'tenant-a'
     c:script('rules/tenants.lua', ("return { scope = { namespace = 'tenant-*' }, %s }"):format(IN_EU))
     c:run(10)

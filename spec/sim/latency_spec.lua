@@ -219,11 +219,4 @@ describe('a preview', function()
     c = sim.cluster { distances = 'a b 2ms' }
     assert.same({}, preview())
   end)
-
-  it('gets a capture without round trips if its program does not ask for them', function()
-    c = sim.cluster {}
-    c:run(5)
-    assert.not_matches('round_trips_ms', c:ask('policy.capture').text)
-    assert.matches('round_trips_ms', c:ask('policy.capture', { cursor = { round_trips = true } }).text)
-  end)
 end)

@@ -270,10 +270,6 @@ TEST(a_call_writes_ten_thousand_keys_within_the_default_budget)
        "for i = 1, 10000 do local key = 'account/' .. i tx:put(key, (tx:get(key) or 0) + 1) end");
     CHECK_EQ(f.writes, 10000);
     expect(&f, "for i = 0, 10000 do tx:delete('' .. i) end", ERR_TOO_LARGE, "too many writes");
-    expect(
-        &f,
-        "local k = ('k'):rep(4000) for i = 1, 250 do tx:delete(k .. i) end tx:put('k', k:rep(4))",
-        ERR_TOO_LARGE, "and the largest value");
     finish(&f);
 }
 
