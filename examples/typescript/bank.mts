@@ -1,6 +1,6 @@
 // Moves money between ten accounts with concurrent transactions, and checks that the total stays the same.
 //
-//   node bank.mjs [TRANSFERS]
+//   node bank.mts [TRANSFERS]
 import { randomInt } from 'node:crypto';
 import { connect } from 'flotilla-client';
 

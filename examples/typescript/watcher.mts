@@ -1,6 +1,6 @@
 // Prints each change of the keys with a prefix, by default the bank's. Ctrl-C prints the mark to resume from.
 //
-//   node watcher.mjs [PREFIX [MARK]]
+//   node watcher.mts [PREFIX [MARK]]
 import { connect } from 'flotilla-client';
 
 const db = await connect({ namespace: 'app' });

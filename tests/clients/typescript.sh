@@ -37,7 +37,7 @@ done
 run 0 npm install --prefix "$app" --offline --cache "$tmp/cache" --ignore-scripts --no-audit "$tmp"/*.tgz
 cp examples/typescript/*.mts "$app"
 awk '/^```/ { code = /ts/; next } code' docs/reference/typescript-client.md >"$app/manual.mts"
-run 0 env -C "$app" "$typescript/node_modules/.bin/tsc" --strict --target es2022 --module node16 {bank,watcher,manual}.mts
+run 0 env -C "$app" "$typescript/node_modules/.bin/tsc" --noEmit --module nodenext --types node {bank,watcher,manual}.mts
 run 0 env -C "$app" node -p 'typeof require("flotilla-client").connect'
 is function
 
@@ -46,8 +46,9 @@ config="storage = { ballast_bytes = 0, segment_bytes = '4MiB' },"
 node_new "$tmp/node" "$config" || die 'init failed'
 # shellcheck disable=SC2119
 node_start || die 'the node did not start'
-run 0 env FLOTILLA_ENDPOINT="$endpoint" timeout 60 node "$app/manual.mjs"
+run 0 env FLOTILLA_ENDPOINT="$endpoint" timeout 60 node "$app/manual.mts"
 says 'put config/colour blue'
+run 1 "$f" -e "$endpoint" kv get -n shop lock/stock # `await using` has released it
 node_kill
 
 case_of 'three nodes with TLS'
@@ -84,10 +85,10 @@ transfers=900
 run 0 "$f" namespace create app --mode txn --history 10m
 run 0 "$f" region split -n app bank/account/5
 run 0 "$f" kv put -n app transfers 7 # the Go example's key
-start watcher node "$app/watcher.mjs" bank/transfers
+start watcher node "$app/watcher.mts" bank/transfers
 until_says watching cat "$tmp/watcher.out"
 for i in 1 2 3; do
-    start bank node "$app/bank.mjs" $((transfers / 3))
+    start bank node "$app/bank.mts" $((transfers / 3))
     until_says "put bank/transfers $(((i - 1) * transfers / 3 + 20))" cat "$tmp/watcher.out"
     cluster_kill $i
     ends bank

@@ -18,7 +18,7 @@ typescript_build() {
     local programs=(examples/typescript/*.mts bench/programs/*.mts)
     typescript=$root/client/typescript
     for program in node npm protoc; do
-        command -v $program >/dev/null || typescript_missing "there is no $program (scripts/deps.sh test npm)"
+        command -v $program >/dev/null || typescript_missing "there is no $program (install Node.js 26, and run make deps-test)"
     done
     mkdir -p "$typescript"
     exec {lock}>"$root/lock" && flock "$lock" # tests run in parallel

@@ -128,7 +128,7 @@ export async function batch(keyspace: Keyspace, writes: Iterable<BatchWrite>, li
   await run.divide(items);
   const { results, failure, isPartlyDone } = run;
   const errors = results.filter((result) => result instanceof FlotillaError);
-  const error =
+  const error: FlotillaError | undefined =
     failure && isPartlyDone
       ? new UndeterminedError('UNDETERMINED', `only a part of the batch was applied: ${failure.message}`, {
           cause: failure,

@@ -43,8 +43,9 @@ export interface LockOptions extends LeaseOptions {
   value?: Bytes | undefined;
 }
 
-/** A lease or lock. The client renews it until it is revoked or lost, or the client is closed. */
-export interface Lease {
+/** A lease or lock. The client renews it until it is revoked or lost, or the client is closed.
+ * `await using` revokes it at the end of its scope. */
+export interface Lease extends AsyncDisposable {
   readonly key: Buffer;
   /** The fencing token. A later holder of the same key has a greater one. */
   readonly token: bigint;
@@ -92,6 +93,10 @@ class HeldLease implements Lease {
     this.#ending.abort(new FlotillaError('LEASE_EXPIRED', 'the lease was revoked'));
     const followsLease = signal?.aborted !== wasAborted;
     await this.#change({ kind: WriteKind.DELETE }, { deadline, signal: followsLease ? undefined : signal });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.revoke();
   }
 
   /** Renews the lease once, and returns the age of that request. */

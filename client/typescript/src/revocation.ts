@@ -40,7 +40,8 @@ function serialsOn(pem: string, { publicKey }: X509Certificate): (Buffer | undef
 /** Throws unless each authority from the node up to a trusted one has a list that does not revoke the link below it. */
 export function checkRevocation(node: DetailedPeerCertificate, trusted: X509Certificate[], lists: string[]): void {
   const links = new Set([node]);
-  for (const link of links) links.add((link.issuerCertificate as DetailedPeerCertificate | undefined) ?? link);
+  const issuerOf = (link: Partial<DetailedPeerCertificate>) => link.issuerCertificate;
+  for (const link of links) links.add(issuerOf(link) ?? link);
   // Node.js has joined these by their names, so they may differ from the chain that it has verified.
   const chain = [...links].map(({ raw }) => new X509Certificate(raw));
   const top = chain.map((link) => trusted.some(({ raw }) => raw.equals(link.raw))).lastIndexOf(true);

@@ -62,12 +62,12 @@ export interface WatchEvent {
 }
 
 /** The changes of a range. It outlasts failovers and outages, and delivers the events of each key once and in order. */
-export interface Watch extends AsyncIterableIterator<WatchEvent, undefined> {
+export interface Watch extends AsyncIterableIterator<WatchEvent, undefined>, Disposable {
   /** All events up to this timestamp have been delivered. Save it to resume the watch later. */
   readonly mark: bigint;
   /** Waits for an event, by default without a timeout. If `options` end the wait, the watch goes on and loses nothing. */
   next(options?: CallOptions): Promise<IteratorResult<WatchEvent, undefined>>;
-  /** Ends the watch and all loops over it. Leaving a `for await` loop does so too. */
+  /** Ends the watch and all loops over it. Leaving a `for await` loop, or the scope of `using`, does so too. */
   close(): void;
 }
 
@@ -142,6 +142,10 @@ class RangeWatch implements Watch {
   return(): Promise<IteratorResult<WatchEvent, undefined>> {
     this.close();
     return this.next();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
   }
 
   close(): void {

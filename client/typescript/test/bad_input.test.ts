@@ -81,6 +81,7 @@ test('a server before release 0.7 gets no request', async (t) => {
 });
 
 test('unknown options, and leases that were not awaited, send nothing', async (t) => {
+  /* eslint-disable @typescript-eslint/no-unsafe-never -- these arguments are wrong on purpose */
   const [db, node] = await oneNode(t, () => done);
   const calls = [
     (options: never) => db.scan(options).next(),

@@ -52,7 +52,7 @@ export class ScriptedNode {
     const server = createServer((socket) => {
       const reader = new FrameReader((frame) => node.#serve(frame, socket, script));
       reader.limit = FRAME_BYTES_MAX;
-      sockets.push(socket.on('data', (chunk) => reader.push(chunk)).on('error', () => undefined));
+      sockets.push(socket.on('data', (chunk: Buffer) => reader.push(chunk)).on('error', () => undefined));
     });
     await once(server.listen(0, '127.0.0.1'), 'listening');
     t.after(() => {
