@@ -1,13 +1,13 @@
 # Flotilla: a distributed, ordered key-value store whose decisions are Lua.
 #
 # Layers are added from the bottom up; each names the layers below that it may see (cmake/layers.cmake).
-cmake_minimum_required(VERSION 3.25)
-project(flotilla VERSION 0.8.0 LANGUAGES C ASM)
+cmake_minimum_required(VERSION 4.4)
+project(flotilla VERSION 0.8.0 LANGUAGES C)
 
 if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE) # CMake's default would not optimise
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Release, RelWithDebInfo or Debug" FORCE)
 endif()
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_C_VISIBILITY_PRESET hidden)

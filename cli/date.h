@@ -1,7 +1,6 @@
 /* Reads a date with a time of day, as RFC 3339, date(1), journalctl and psql print it. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <histedit.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>

@@ -1,7 +1,6 @@
 /* Child processes that do not outlive the program. */
 #pragma once
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 enum { EXIT_CANNOT_RUN = 126, EXIT_NOT_FOUND = 127 }; /* as in shells */

@@ -52,7 +52,7 @@ static int read_token_file(struct cli *cli, struct config *config)
     if (f == NULL)
         return cli_fail(cli, CLI_USAGE, "init.token_file: could not read \"%s\": %s",
                         config->init.token_file, strerror(errno));
-    _Static_assert(sizeof config->join_token == 128, "as in the format");
+    static_assert(sizeof config->join_token == 128, "as in the format");
     bool has_token = fscanf(f, "%127s", config->join_token) == 1;
     fclose(f);
     return has_token ? CLI_OK

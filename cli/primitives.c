@@ -481,9 +481,9 @@ PRIMITIVE(decode)
     value_put_text(ret, "");
     if (!text_coding(r->cli, &coding))
         return CLI_USAGE;
-    __typeof__(&text_parse) parser = value_get_bool(in, "may_read", false)   ? text_parse_or_read
-                                     : value_get_bool(in, "is_value", false) ? text_parse
-                                                                             : text_parse_key;
+    typeof(&text_parse) parser = value_get_bool(in, "may_read", false)   ? text_parse_or_read
+                                 : value_get_bool(in, "is_value", false) ? text_parse
+                                                                         : text_parse_key;
     return parser(r->cli, field(r, in, "what"), field(r, in, "text"), coding, &ret->bytes)
                ? CLI_OK
                : CLI_USAGE;

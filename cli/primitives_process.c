@@ -78,7 +78,7 @@ static void tie_group_to(int fd)
     fcntl(fd, F_DUPFD, ABOVE_SCRIPTS); /* this copy stays open in the command */
 }
 
-static _Noreturn void execute(struct run *r, char **command, char **variables)
+[[noreturn]] static void execute(struct run *r, char **command, char **variables)
 {
     while (*variables != NULL)
         putenv(*variables++);

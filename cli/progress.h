@@ -2,7 +2,6 @@
  * terminal. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -12,8 +12,8 @@ void *__wrap_calloc(size_t n, size_t size);
 void *__wrap_realloc(void *memory, size_t size);
 
 /* Which allocation fails: 1 is the next one; 0: none fails. */
-static _Thread_local unsigned long countdown;
-static _Thread_local bool allocation_failed;
+static thread_local unsigned long countdown;
+static thread_local bool allocation_failed;
 
 /* Counts down the allocations. Returns true for the one that is to fail. */
 static bool allocation_fails(void)

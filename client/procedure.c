@@ -34,7 +34,7 @@ enum {
     ENDED = 1,       /* `wait_until` after flotilla_end_waits() */
 };
 
-_Static_assert((int)NET_ONCE_HOME_MAX == CLIENT_KEY_MAX, "a home is a key");
+static_assert((int)NET_ONCE_HOME_MAX == CLIENT_KEY_MAX, "a home is a key");
 
 /* ---- Guesses ---- */
 

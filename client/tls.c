@@ -42,7 +42,7 @@ static bool load_openssl(struct client_tls *t)
     if (t->library == NULL)
         return false;
 #define FIND(name)                                                                                 \
-    t->name = (__typeof__(name) *)dlsym(t->library, #name);                                        \
+    t->name = (typeof(name) *)dlsym(t->library, #name);                                            \
     if (t->name == NULL)                                                                           \
         return false;
     TLS_FUNCTIONS(FIND)

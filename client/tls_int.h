@@ -77,7 +77,7 @@ struct client_lists {
 /* OpenSSL, and the certificates and revocation lists of a handle. */
 struct client_tls {
     void *library; /* from dlopen() */
-#define MEMBER(name) __typeof__(name) *name;
+#define MEMBER(name) typeof(name) *name;
     TLS_FUNCTIONS(MEMBER)
 #undef MEMBER
     SSL_CTX *context;

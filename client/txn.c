@@ -2,6 +2,7 @@
 #include "txn_int.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/array.h"
@@ -152,7 +153,7 @@ struct client_txn_write *client_txn_write_to(const struct flotilla_txn *tx, stru
 
 static int add_checked(int64_t *sum, int64_t delta, struct flotilla_error *error)
 {
-    if (__builtin_add_overflow(*sum, delta, sum))
+    if (ckd_add(sum, *sum, delta))
         return client_error(error, FLOTILLA_OVERFLOW, "the sum does not fit into 64 bits");
     return FLOTILLA_OK;
 }

@@ -1,13 +1,19 @@
 # One set of warnings for every target. Asserts are promises and stay on in every build type.
 add_compile_definitions(_GNU_SOURCE)
 add_compile_options(-UNDEBUG) # also if it comes from CFLAGS, or from a project that has fetched this one
-# Warnings are errors with the compilers of Debian 12. A newer one, or the flags of another project, may cause warnings that
-# nobody here has seen: it builds.
-set(werror -Werror)
-if(NOT PROJECT_IS_TOP_LEVEL OR
-   (CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 13) OR
-   (CMAKE_C_COMPILER_ID STREQUAL "Clang" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 15))
-  set(werror)
+set(tested_GNU 16)
+set(tested_Clang 22)
+set(tested ${tested_${CMAKE_C_COMPILER_ID}})
+string(REGEX MATCH "^[0-9]+" major "${CMAKE_C_COMPILER_VERSION}")
+if(NOT tested OR major LESS tested)
+  message(FATAL_ERROR "Flotilla needs GCC ${tested_GNU} or Clang ${tested_Clang}, or a later one, but ${CMAKE_C_COMPILER} is "
+    "${CMAKE_C_COMPILER_ID} ${CMAKE_C_COMPILER_VERSION}. Put such a compiler first in PATH, and delete ${CMAKE_BINARY_DIR}.")
+endif()
+# Warnings are errors with these versions. A newer one, or the flags of another project, may cause warnings that nobody here
+# has seen: it builds.
+set(werror)
+if(PROJECT_IS_TOP_LEVEL AND major EQUAL tested)
+  set(werror -Werror)
 endif()
 add_compile_options(-Wall -Wextra -Wshadow ${werror} -Wstrict-prototypes -Wmissing-prototypes
                     -Wpointer-arith -Wcast-qual -Wwrite-strings -fno-strict-aliasing)

@@ -24,7 +24,7 @@ static void respond(struct client_op *op)
     client_op_free(op);
 }
 
-__typeof__(client_op_run) __wrap_client_op_run;
+typeof(client_op_run) __wrap_client_op_run;
 int __wrap_client_op_run(struct flotilla *f, struct client_op *op, struct client_wait *wait,
                          struct flotilla_error *error)
 {
@@ -35,7 +35,7 @@ int __wrap_client_op_run(struct flotilla *f, struct client_op *op, struct client
     return wait->code;
 }
 
-__typeof__(client_op_submit) __wrap_client_op_submit;
+typeof(client_op_submit) __wrap_client_op_submit;
 int __wrap_client_op_submit(struct flotilla *f, struct client_op *op, uint32_t timeout_ms,
                             struct flotilla_error *error)
 {
@@ -45,14 +45,14 @@ int __wrap_client_op_submit(struct flotilla *f, struct client_op *op, uint32_t t
     return FLOTILLA_OK;
 }
 
-__typeof__(client_op_cancel) __wrap_client_op_cancel;
+typeof(client_op_cancel) __wrap_client_op_cancel;
 bool __wrap_client_op_cancel(struct flotilla *f, uint64_t id)
 {
     (void)f, (void)id;
     return false;
 }
 
-__typeof__(flotilla_wait) __wrap_flotilla_wait;
+typeof(flotilla_wait) __wrap_flotilla_wait;
 size_t __wrap_flotilla_wait(struct flotilla *f, int timeout_ms)
 {
     (void)timeout_ms;

@@ -136,7 +136,7 @@ static void test_call_done(struct net_peer_call *call, err_t rc, struct bytes bo
 }
 
 /* Counts how many times the store under test reports that it has lost the connection to the fake store. */
-static void unreachable(void *user, uint64_t store)
+static void on_unreachable(void *user, uint64_t store)
 {
     FUZZ_CHECK(store == STORE);
     ++*(unsigned *)user;
@@ -175,7 +175,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     const struct net_peers_config config = { .cluster_id = { (const uint8_t *)cluster, 16 },
                                              .node_id = 9,
                                              .identity = "flotilla/fuzz",
-                                             .unreachable = unreachable,
+                                             .unreachable = on_unreachable,
                                              .user = &unreachable_count };
     FUZZ_CHECK(env_listen(env, "127.0.0.1:0", on_connection, fake_store, &listener, &e) == ERR_OK);
     FUZZ_CHECK(net_peers_open(env, NULL, &config, &peers, &e) == ERR_OK);

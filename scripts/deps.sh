@@ -5,11 +5,12 @@
 #   scripts/deps.sh [build|smoke|test|package|bench|npm|platforms|tree|arm64]...      default: build test
 #
 # Run it as root or with the right to use sudo. If all packages are installed, it does nothing and needs no network.
+# GCC 16, CMake 4.4 and, for TypeScript, Node.js 26 are newer than Debian's packages, and must be in PATH already.
 # On a machine without apt it only looks for the build tools; cmake/packages.cmake then looks for the libraries.
 set -euo pipefail
 
 build=(
-    gcc libc6-dev make cmake ninja-build pkg-config
+    libc6-dev binutils make ninja-build pkg-config
     libluajit-5.1-dev librocksdb-dev libuv1-dev libprotobuf-c-dev protobuf-c-compiler libsodium-dev libssl-dev
     libmicrohttpd-dev libjansson-dev libedit-dev libcsv-dev libxxhash-dev liblz4-dev libzstd-dev libjemalloc-dev libcmocka-dev
     luajit redis-tools # for the table of Redis commands, and the tour, make demo
@@ -19,10 +20,10 @@ smoke=(lua-busted lua-filesystem python3 curl jq expect tzdata iproute2 procps u
 # For all tests: also clang, the linters, and more programs.
 test=(
     "${smoke[@]}"
-    clang clang-format clang-tidy libclang-rt-dev lld lua-check luarocks shellcheck
+    clang-22 clang-tidy-22 libclang-rt-22-dev clang-format lld lua-check luarocks shellcheck
     git openssl strace e2fsprogs mount zstd
     python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
-    protobuf-compiler libprotobuf-dev g++ python3-protobuf golang-go golang-google-protobuf-dev # for the .proto files
+    protobuf-compiler libprotobuf-dev python3-protobuf golang-go golang-google-protobuf-dev # for the .proto files
     go-staticcheck # for the Go client
     lua-dkjson # for the Lua driver of the conformance suite
     python3-yaml # reads the files of examples/containers
@@ -40,7 +41,7 @@ tree=(iproute2 jq curl openssl procps) # for the tests that platforms.sh runs in
 # For a cross-build, after `dpkg --add-architecture arm64`. It replaces some libraries of the group build.
 arm64=(gcc-aarch64-linux-gnu qemu-user cmake ninja-build pkg-config protobuf-c-compiler luajit iproute2)
 for name in "${build[@]}"; do [[ $name != lib*-dev ]] || arm64+=("$name:arm64"); done
-npm=(bullmq@6.9.0 ioredis@6.2.0 redis@6.4.0 redlock@4.2.0)
+npm=(bullmq@6.9.14 ioredis@6.2.0 redis@6.4.0 redlock@4.2.0)
 
 install_from_npm() {
     local folder
@@ -48,7 +49,7 @@ install_from_npm() {
     [ "$(cat "$folder/installed" 2>/dev/null)" != "${npm[*]}" ] || return 0
     echo "deps: installing ${npm[*]} into build/npm"
     npm install --silent --ignore-scripts --no-audit --omit=optional --save-exact --prefix "$folder" "${npm[@]}" || {
-        echo "deps: npm could not install them" >&2
+        echo "deps: npm could not install them; they need Node.js 26" >&2
         exit 1
     }
     echo "${npm[*]}" >"$folder/installed"
@@ -67,7 +68,7 @@ for group in "${groups[@]}"; do
     platforms) wanted+=("${platforms[@]}") ;;
     tree) wanted+=("${tree[@]}") ;;
     arm64) wanted+=("${arm64[@]}") ;;
-    npm) command -v npm >/dev/null || wanted+=(nodejs npm) ;;
+    npm) ;;
     *)
         echo "deps: unknown group \"$group\" (build, smoke, test, package, bench, npm, platforms, tree, arm64)" >&2
         exit 2
@@ -81,6 +82,10 @@ finish() {
 }
 
 missing=()
+if [[ " ${groups[*]} " == *" build "* ]] && command -v apt-get >/dev/null && ! type cmake gcc &>/dev/null; then
+    echo "deps: install GCC 16 and CMake 4.4 first, and put them into PATH: docs/reference/platforms.md" >&2
+    exit 1
+fi
 if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
     for program in cmake ninja pkg-config "${CC:-cc}"; do
         command -v "${program%% *}" >/dev/null || missing+=("$program")

@@ -23,7 +23,7 @@ echo "lint: ${#files[@]} files, ${#changed[@]} to check"
 
 check() {
     local file
-    clang-tidy -p build/dev --quiet --extra-arg=-Wno-unknown-warning-option --warnings-as-errors='*' "$@" 2>/dev/null || return
+    clang-tidy-22 -p build/dev --quiet --extra-arg=-Wno-unknown-warning-option --warnings-as-errors='*' "$@" 2>/dev/null || return
     for file; do install -D -m 644 /dev/null "build/dev/lint/$file.passed"; done
 }
 export -f check

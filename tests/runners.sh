@@ -10,7 +10,7 @@ mkdir -p "$tmp"/project/{runtime/sum/mutations,sim/storm,sim/cluster,docs/intern
 cp --parents scripts/{test{,-deep,-mutations},soak,sim-lib}.sh tests/{isolated.sh,slow.txt} tools/{mutate.lua,check_changed.sh} CMakePresets.json "$tmp/project"
 cd "$tmp/project" || exit 2
 cat >CMakeLists.txt <<'END'
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 4.4)
 project(small NONE)
 enable_testing()
 foreach(name fuzz_programs sum_sum_test script_reload_soak product node_tests thread_tests)

@@ -3,7 +3,6 @@
 #pragma once
 
 #include <poll.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { CALLGEN_CALLERS_MAX = 1024, CALLGEN_CONNECTIONS_MAX = 64 };
@@ -27,4 +26,4 @@ struct callgen_system {
 extern const struct callgen_system callgen_flotilla, callgen_peers;
 
 void callgen_done(struct callgen *g, unsigned caller); /* may start the caller's next call */
-_Noreturn void callgen_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
+[[noreturn]] void callgen_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));

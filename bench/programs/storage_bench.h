@@ -5,7 +5,6 @@
  *   storage_rocks.c   side "bare": plain RocksDB C calls with the same durability */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

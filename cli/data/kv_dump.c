@@ -20,8 +20,8 @@
 enum { FLUSH_BYTES = 64 << 10, LEASE_HOPS_MAX = 1000 };
 enum { RETRY_MS = 10000, PAUSE_MS = 100 }; /* for a page of timers, unless --timeout is given */
 
-_Static_assert((int)FLUSH_BYTES <= (int)JSONL_FIRST_BYTES,
-               "a load sees the lines of the first flush");
+static_assert((int)FLUSH_BYTES <= (int)JSONL_FIRST_BYTES,
+              "a load sees the lines of the first flush");
 
 /* The last lease that was read. Neighbouring keys often share one. */
 struct lease {

@@ -45,7 +45,7 @@ enum {
     BATCH_MS = 60000, /* time limit of a batch, unless --timeout is given */
     QUIET_MS = 200,   /* after this time without input, a batch is sent even if it is not full */
 };
-_Static_assert(KEY_HASHES >= 2 * BATCH_ROWS, "the tables of keys stay half empty");
+static_assert(KEY_HASHES >= 2 * BATCH_ROWS, "the tables of keys stay half empty");
 
 struct loader;
 struct expiring_row {

@@ -43,7 +43,7 @@ void sealed_recipient(struct bytes secret, uint8_t ret[SEALED_KEY_BYTES])
 
 struct sealed *sealed_new(const struct value *description, const volatile sig_atomic_t *interrupted)
 {
-    struct sealed *s = must_have(aligned_alloc(_Alignof(struct sealed), sizeof *s));
+    struct sealed *s = must_have(aligned_alloc(alignof(struct sealed), sizeof *s));
     memset(s, 0, sizeof *s);
     value_put_copy(&s->description, description);
     s->file.interrupted = interrupted;

@@ -7,7 +7,7 @@
 #include "assert/assertion.h"
 #include "assert/assertion_key.h"
 
-_Static_assert((int)FLOTILLA_ASSERTION_ID == (int)ASSERTION_ID_SIZE, "the size of an id");
+static_assert((int)FLOTILLA_ASSERTION_ID == (int)ASSERTION_ID_SIZE, "the size of an id");
 
 static int fail(struct flotilla_error *error, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 static int fail(struct flotilla_error *error, int code, const char *fmt, ...)

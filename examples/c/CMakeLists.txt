@@ -1,7 +1,7 @@
 # A project of its own: builds the examples from an installed libflotilla.
 #
 #   cmake -B build -DCMAKE_PREFIX_PATH=/usr/local && cmake --build build
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(flotilla_examples LANGUAGES C)
 set(CMAKE_C_STANDARD 11)
 find_package(flotilla 0.1 REQUIRED)

@@ -6,7 +6,7 @@
 #include "base/hex.h"
 #include "base/utf8.h"
 
-_Static_assert(sizeof ASSERTION_PREFIX - 1 == ASSERTION_PREFIX_SIZE, "the size of the prefix");
+static_assert(sizeof ASSERTION_PREFIX - 1 == ASSERTION_PREFIX_SIZE, "the size of the prefix");
 
 /* ---- Faults ------------------------------------------------------------------------------- */
 

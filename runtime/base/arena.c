@@ -1,15 +1,16 @@
 /* The bump arena. */
 #include "base/arena.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { ALIGN = 16, CHUNK_MIN = 4096, CHUNK_MAX = 1 << 20 }; /* bytes */
 
 struct arena_chunk {
-    _Alignas(ALIGN) struct arena_chunk *next;
+    alignas(ALIGN) struct arena_chunk *next;
     size_t len;
-    _Alignas(ALIGN) uint8_t data[];
+    alignas(ALIGN) uint8_t data[];
 };
 
 /* Makes the next allocations come from `data`, beginning at its first aligned address. */
@@ -63,7 +64,7 @@ void *arena_alloc(struct arena *a, size_t size)
 void *arena_zalloc(struct arena *a, size_t count, size_t size)
 {
     size_t all;
-    if (__builtin_mul_overflow(count, size, &all)) {
+    if (ckd_mul(&all, count, size)) {
         a->refused = true;
         return NULL;
     }

@@ -7,7 +7,6 @@
  * declares. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -49,7 +49,7 @@ TEST(arena_cap_holds_exactly)
 TEST(arena_uses_the_callers_memory_first)
 {
     struct arena a;
-    _Alignas(16) uint8_t first[256];
+    alignas(16) uint8_t first[256];
     arena_init(&a, 4096, first, sizeof first);
     uint8_t *p = arena_alloc(&a, 200);
     CHECK(p >= first && p < first + sizeof first && a.chunks == NULL);

@@ -1,7 +1,6 @@
 /* Arrays on the heap: growth that may fail (must_grow() aborts instead), binary search, and the order of numbers. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>

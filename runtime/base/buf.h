@@ -1,7 +1,6 @@
 /* Borrowed byte ranges (struct bytes) and owned buffers (struct buf). */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

@@ -55,7 +55,7 @@
         store_u##suffix(*at, v);                                                                   \
         *at += sizeof v;                                                                           \
     }                                                                                              \
-    static inline MUST_USE bool take_u##suffix(struct bytes *in, uint##bits##_t *ret)              \
+    MUST_USE static inline bool take_u##suffix(struct bytes *in, uint##bits##_t *ret)              \
     {                                                                                              \
         if (in->len < sizeof *ret)                                                                 \
             return false;                                                                          \
@@ -79,7 +79,7 @@ static inline void put_bytes(uint8_t **at, struct bytes src)
     *at += src.len;
 }
 
-static inline MUST_USE bool take_u8(struct bytes *in, uint8_t *ret)
+MUST_USE static inline bool take_u8(struct bytes *in, uint8_t *ret)
 {
     if (in->len == 0)
         return false;
@@ -89,7 +89,7 @@ static inline MUST_USE bool take_u8(struct bytes *in, uint8_t *ret)
 }
 
 /* Reads `len` bytes; false: there are fewer. `ret` points into `in`. */
-static inline MUST_USE bool take_bytes(struct bytes *in, size_t len, struct bytes *ret)
+MUST_USE static inline bool take_bytes(struct bytes *in, size_t len, struct bytes *ret)
 {
     if (in->len < len)
         return false;
@@ -106,7 +106,7 @@ enum { VARINT_MAX = 10 }; /* bytes of the longest varint */
 MUST_USE bool take_long_varint(struct bytes *in, uint64_t *ret);
 /* Reads a varint in protobuf's format. False: it is cut off, has more than 10 bytes, or does not fit
  * into 64 bits. */
-static inline MUST_USE bool take_varint(struct bytes *in, uint64_t *ret)
+MUST_USE static inline bool take_varint(struct bytes *in, uint64_t *ret)
 {
     if (in->len == 0 || in->data[0] >= 0x80)
         return take_long_varint(in, ret);

@@ -1,7 +1,6 @@
 /* How the namespaces of one region get along. Its leader measures this, and lua/passes/splits.lua decides. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct contention {

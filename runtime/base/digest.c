@@ -4,8 +4,8 @@
 #include <assert.h>
 #include <sodium.h>
 
-_Static_assert(sizeof(crypto_generichash_state) <= sizeof(struct digest_state),
-               "opaque is too small");
+static_assert(sizeof(crypto_generichash_state) <= sizeof(struct digest_state),
+              "opaque is too small");
 
 static crypto_generichash_state *state_of(struct digest_state *s)
 {

@@ -23,7 +23,7 @@ static inline bool digest_equal(const struct digest *a, const struct digest *b)
 /* Computes the same digest as digest_of() in steps: digest_begin(), any number of digest_add(), digest_end(). A copy of
  * the state can be continued separately. */
 struct digest_state {
-    _Alignas(64) uint8_t opaque[384];
+    alignas(64) uint8_t opaque[384];
 };
 void digest_begin(struct digest_state *s);
 void digest_add(struct digest_state *s, struct bytes more);

@@ -9,10 +9,9 @@
 #pragma once
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 
-#define MUST_USE               __attribute__((warn_unused_result))
+#define MUST_USE               [[nodiscard]]
 #define PRINTF_LIKE(fmt, args) __attribute__((format(printf, fmt, args)))
 
 /* X(number, name). 0 to 16 are codes of gRPC, 17 to 63 are our own; all of these are sent over the wire. Codes from 64

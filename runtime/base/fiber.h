@@ -2,8 +2,6 @@
  * may go on in another thread than the one in which it has paused. */
 #pragma once
 
-#include <stdbool.h>
-
 struct fiber;
 
 struct fiber *fiber_open(void);    /* NULL: there is no memory */

@@ -4,8 +4,6 @@
  * latency of the next one. A forecast follows the slowest namespace. Times are in nanoseconds; {0} predicts nothing. */
 #pragma once
 
-#include <stdbool.h>
-
 #include "base/duration.h"
 
 enum { FORECAST_FEW = 32 }; /* so many pieces may always be under way */

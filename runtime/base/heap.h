@@ -5,7 +5,6 @@
  * node knows its position, so removing any node costs as little as popping the first. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
  * list_init() for a new one. Then list_linked() is false for it, and list_remove() has no effect. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/container.h"

@@ -37,7 +37,7 @@
 #define must_append(b, ...) must(buf_append(b, __VA_ARGS__))
 #define must_printf(b, ...) must(buf_printf(b, __VA_ARGS__))
 
-static inline _Noreturn __attribute__((cold)) void must_abort(err_t rc, const char *function)
+[[noreturn]] static inline __attribute__((cold)) void must_abort(err_t rc, const char *function)
 {
     fprintf(stderr, "flotilla: %s in %s()\n", rc == ERR_NOMEM ? "out of memory" : err_name(rc),
             function);

@@ -28,7 +28,7 @@ TEST(must_realloc_to_0_bytes_is_no_failure)
     free(memory);
 }
 
-static _Noreturn void run_out_of_memory(int errors)
+[[noreturn]] static void run_out_of_memory(int errors)
 {
     dup2(errors, STDERR_FILENO);
     signal(SIGABRT, SIG_DFL);

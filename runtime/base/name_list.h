@@ -1,7 +1,6 @@
 /* Lists of names in options, such as "db1, *.db.example.com": commas separate them, and * stands for any characters. */
 #pragma once
 
-#include <stdbool.h>
 #include <string.h>
 
 /* Returns true if all of `name` matches the pattern from `at` to `end`. */

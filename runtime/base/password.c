@@ -5,7 +5,7 @@
 
 #include <sodium.h>
 
-_Static_assert(PASSWORD_HASH_SIZE < crypto_pwhash_STRBYTES, "a hash fits");
+static_assert(PASSWORD_HASH_SIZE < crypto_pwhash_STRBYTES, "a hash fits");
 
 const char password_hash_of_nobody[] =
     "$argon2id$v=19$m=65536,t=2,p=1$v"

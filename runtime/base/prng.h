@@ -5,7 +5,6 @@
  * jitter; never for secrets. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

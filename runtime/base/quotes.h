@@ -1,7 +1,6 @@
 /* Quotes that have become part of a name or a value by mistake. */
 #pragma once
 
-#include <stdbool.h>
 #include <string.h>
 
 /* Returns true if the text has a typographic quote or a no-break space, as text from a word processor does. */

@@ -2,7 +2,7 @@
 
 #include <sodium.h>
 
-_Static_assert(crypto_hash_sha256_BYTES == DIGEST_SIZE, "a digest has another size");
+static_assert(crypto_hash_sha256_BYTES == DIGEST_SIZE, "a digest has another size");
 
 struct digest sha256_of(struct bytes in)
 {

@@ -3,10 +3,10 @@
 
 #include <sodium.h>
 
-_Static_assert(crypto_sign_SEEDBYTES == SIGN_SEED_SIZE && crypto_sign_BYTES == SIGN_SIZE &&
-                   crypto_sign_PUBLICKEYBYTES == SIGN_PUBLIC_SIZE &&
-                   crypto_sign_SECRETKEYBYTES == SIGN_SECRET_SIZE,
-               "sizes of Ed25519");
+static_assert(crypto_sign_SEEDBYTES == SIGN_SEED_SIZE && crypto_sign_BYTES == SIGN_SIZE &&
+                  crypto_sign_PUBLICKEYBYTES == SIGN_PUBLIC_SIZE &&
+                  crypto_sign_SECRETKEYBYTES == SIGN_SECRET_SIZE,
+              "sizes of Ed25519");
 
 void sign_key_make(struct sign_key *key, const uint8_t seed[SIGN_SEED_SIZE])
 {

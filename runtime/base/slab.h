@@ -17,7 +17,7 @@ struct slab {
     size_t cap;     /* size of `data` */
     struct slab_pool *pool;
     struct slab *next; /* the next free slab; only the pool uses it */
-    _Alignas(16) uint8_t data[];
+    alignas(16) uint8_t data[];
 };
 
 /* seven size classes: 4, 16, 64, 256 KiB, 1, 4, 16 MiB */

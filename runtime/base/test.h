@@ -99,7 +99,7 @@ extern struct test_case *test_cases;
             test_abort("%s:%d: %s: %s: %s", __FILE__, __LINE__, #call, err_name(rc_), (e).msg);    \
     } while (0)
 
-_Noreturn void test_abort(const char *format, ...) __attribute__((format(printf, 1, 2)));
+[[noreturn]] void test_abort(const char *format, ...) __attribute__((format(printf, 1, 2)));
 void test_fail_bytes(const char *file, int line, const char *what, struct bytes have,
                      struct bytes want);
 int test_main(int argc, char **argv);

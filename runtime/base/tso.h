@@ -21,7 +21,6 @@
  *    passed all timestamps that lost stores may have given. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

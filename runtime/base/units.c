@@ -1,6 +1,7 @@
 /* Sizes and durations as text. */
 #include "base/units.h"
 
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -33,7 +34,7 @@ bool units_decimal(struct bytes text, uint64_t *ret)
         return false;
     for (size_t i = 0; i < text.len; i++) {
         unsigned digit = (unsigned)text.data[i] - '0';
-        if (digit > 9 || __builtin_mul_overflow(x, 10, &x) || __builtin_add_overflow(x, digit, &x))
+        if (digit > 9 || ckd_mul(&x, x, 10) || ckd_add(&x, x, digit))
             return false;
     }
     *ret = x;
@@ -47,8 +48,7 @@ static err_t parse(const char *text, const struct unit *units, size_t count, con
     uint64_t number = 0;
     const char *at = text;
     for (; *at >= '0' && *at <= '9'; at++)
-        if (__builtin_mul_overflow(number, 10, &number) ||
-            __builtin_add_overflow(number, (uint64_t)(*at - '0'), &number))
+        if (ckd_mul(&number, number, 10) || ckd_add(&number, number, (uint64_t)(*at - '0')))
             return err_set(e, ERR_INVALID_ARGUMENT, "\"%.40s\" is too large", text);
     if (at != text && strcmp(text, "0") == 0) { /* needs no unit */
         *ret = 0;
@@ -57,7 +57,7 @@ static err_t parse(const char *text, const struct unit *units, size_t count, con
     for (size_t i = 0; at != text && i < count; i++) {
         if (strcmp(at, units[i].name) != 0)
             continue;
-        if (__builtin_mul_overflow(number, units[i].size, &number))
+        if (ckd_mul(&number, number, units[i].size))
             return err_set(e, ERR_INVALID_ARGUMENT, "\"%.40s\" is too large", text);
         *ret = number;
         return ERR_OK;
@@ -101,13 +101,13 @@ bool units_compound_ns(const char *text, uint64_t *ret)
         const char *name = places > 0 ? point + 1 + places : point;
         text = name + strcspn(name, digits);
         uint64_t ns, unit = time_unit(bytes_from(name, (size_t)(text - name)));
-        if (unit == 0 || !units_decimal(whole, &ns) || __builtin_mul_overflow(ns, unit, &ns) ||
-            __builtin_add_overflow(sum, ns, &sum))
+        if (unit == 0 || !units_decimal(whole, &ns) || ckd_mul(&ns, ns, unit) ||
+            ckd_add(&sum, sum, ns))
             return false;
         uint64_t fraction = 0;
         for (; places > 0; places--)
             fraction = (fraction + (uint64_t)(point[places] - '0') * unit) / 10;
-        if (__builtin_add_overflow(sum, fraction, &sum))
+        if (ckd_add(&sum, sum, fraction))
             return false;
     } while (*text != '\0');
     *ret = sum;

@@ -6,8 +6,8 @@
 enum { CODEC_VERSION = 1 };
 
 static const char route_prefix[] = "!dist|route|";
-_Static_assert(sizeof route_prefix - 1 + 8 == RECORD_ROUTE_KEY_SIZE, "prefix and id");
-_Static_assert(1 + sizeof(struct catalog_id) + 8 + DIGEST_SIZE == RECORD_IDENTITY_SIZE, "identity");
+static_assert(sizeof route_prefix - 1 + 8 == RECORD_ROUTE_KEY_SIZE, "prefix and id");
+static_assert(1 + sizeof(struct catalog_id) + 8 + DIGEST_SIZE == RECORD_IDENTITY_SIZE, "identity");
 
 struct bytes record_version_key(void)
 {

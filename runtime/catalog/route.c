@@ -15,7 +15,7 @@ enum {
     MIDDLE_MAX = 1 + 8,                /* bytes between the keys */
 };
 
-_Static_assert(HEAD_SIZE + 1 == ROUTE_ENCODED_MIN, "the smallest record has no keys and no end");
+static_assert(HEAD_SIZE + 1 == ROUTE_ENCODED_MIN, "the smallest record has no keys and no end");
 
 /* ---- States ---- */
 

@@ -11,7 +11,6 @@
  * endpoint) belong to the command line. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

@@ -6,6 +6,7 @@
 #include <ctype.h>
 #include <inttypes.h>
 #include <math.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -191,7 +192,7 @@ static const char *describe_value(const struct value *v, char *out, size_t cap)
 static const char *print_with_unit(uint64_t x, const struct measure *m, char out[UNITS_TEXT_MAX])
 {
     uint64_t converted; /* `x` in bytes or nanoseconds */
-    if (m->print != NULL && !__builtin_mul_overflow(x, m->base, &converted))
+    if (m->print != NULL && !ckd_mul(&converted, x, m->base))
         m->print(converted, out);
     else
         snprintf(out, UNITS_TEXT_MAX, "%" PRIu64, x);

@@ -16,7 +16,6 @@
  * Both implementations pass the same tests (env_contract.h). */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -40,7 +40,7 @@ static inline void net_envelope_put(uint8_t **at, const struct net_envelope *e)
     put_u8(at, e->flags);
 }
 
-static inline MUST_USE bool net_envelope_take(struct bytes *in, struct net_envelope *ret)
+MUST_USE static inline bool net_envelope_take(struct bytes *in, struct net_envelope *ret)
 {
     return take_u64(in, &ret->from) && take_u64(in, &ret->to) && take_u16(in, &ret->method) &&
            take_u8(in, &ret->flags) && ret->from != 0;

@@ -126,7 +126,8 @@ static void run_callbacks(struct env_timer *timer)
     while (!list_empty(&p->unreachable_stores)) {
         struct net_peers_store *s = container_of(list_pop_front(&p->unreachable_stores),
                                                  struct net_peers_store, unreachable_link);
-        p->unreachable(p->user, s->id); /* the callback may remove the store */
+        /* The callback may remove the store. C has a macro of its name. */
+        (p->unreachable)(p->user, s->id);
     }
     finish_ended_calls(p);
 }

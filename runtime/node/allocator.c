@@ -35,7 +35,7 @@ void node_allocator_set_short(bool is_short)
 
 void node_allocator_purge(void)
 {
-    _Static_assert(MALLCTL_ARENAS_ALL == 4096, "as in the name");
+    static_assert(MALLCTL_ARENAS_ALL == 4096, "as in the name");
     if (mallctl != NULL)
         (void)mallctl("arena.4096.purge", NULL, NULL, NULL, 0);
 }

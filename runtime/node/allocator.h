@@ -1,7 +1,6 @@
 /* Controls jemalloc. In a process without it, these functions do nothing. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 uint64_t node_allocator_resident_bytes(void); /* 0: not known */

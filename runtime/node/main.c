@@ -88,7 +88,7 @@ static uint64_t log_wall(void *user)
 static void log_write(void *user, struct bytes line)
 {
     struct process *p = user;
-    _Static_assert(LOGGER_LINE_MAX <= PIPE_BUF, "output takes a line as a whole");
+    static_assert(LOGGER_LINE_MAX <= PIPE_BUF, "output takes a line as a whole");
     if (write(p->lines.output.fd, line.data, line.len) != (ssize_t)line.len)
         p->lines.dropped++;
     else

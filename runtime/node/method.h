@@ -7,7 +7,6 @@
 
 #include "net/method.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node_call;

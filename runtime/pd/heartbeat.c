@@ -3,9 +3,9 @@
 #include "base/pb.h"
 #include "codec.h"
 
-_Static_assert(PD_HEARTBEAT_REPORT == PB_STORE_HEARTBEAT_REQUEST_REPORTS &&
-                   PD_HEARTBEAT_OPERATOR_RESULT == PB_STORE_HEARTBEAT_REQUEST_OUTCOMES,
-               "as in pdpb.proto");
+static_assert(PD_HEARTBEAT_REPORT == PB_STORE_HEARTBEAT_REQUEST_REPORTS &&
+                  PD_HEARTBEAT_OPERATOR_RESULT == PB_STORE_HEARTBEAT_REQUEST_OUTCOMES,
+              "as in pdpb.proto");
 
 /* ---- Cursors -------------------------------------------------------------------------------- */
 

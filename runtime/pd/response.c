@@ -3,10 +3,10 @@
 #include "base/pb.h"
 #include "codec.h"
 
-_Static_assert(PD_RESPONSE_OPERATOR == PB_STORE_HEARTBEAT_RESPONSE_ORDERS &&
-                   PD_RESPONSE_STORE == PB_STORE_HEARTBEAT_RESPONSE_STORES &&
-                   PD_RESPONSE_LOCATION == PB_STORE_HEARTBEAT_RESPONSE_PLACES,
-               "as in pdpb.proto");
+static_assert(PD_RESPONSE_OPERATOR == PB_STORE_HEARTBEAT_RESPONSE_ORDERS &&
+                  PD_RESPONSE_STORE == PB_STORE_HEARTBEAT_RESPONSE_STORES &&
+                  PD_RESPONSE_LOCATION == PB_STORE_HEARTBEAT_RESPONSE_PLACES,
+              "as in pdpb.proto");
 
 void pd_response_put(struct buf *out, const struct pd_response *r)
 {

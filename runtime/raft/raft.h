@@ -40,7 +40,6 @@
  * The process continues. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

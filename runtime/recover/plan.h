@@ -16,7 +16,6 @@
  * All keys are encoded keys (storage/state.h) in hexadecimal digits, which sort like the bytes. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -21,7 +21,7 @@ static const uint64_t MS = 1000000;
 
 const void *script_host_thread(void)
 {
-    static _Thread_local const char mark = 0; /* only its address is used */
+    static thread_local const char mark = 0; /* only its address is used */
     return &mark;
 }
 

@@ -3,8 +3,8 @@
 #include "tls/token.h"
 
 static const struct tls_token token = { .expires = 1800000000,
-                                        .secret = "sixteen bytes ..",
-                                        .fingerprint = "a fingerprint has thirty-two ..." };
+                                        .secret = "fifteen bytes .",
+                                        .fingerprint = "a fingerprint has thirty-two .." };
 
 TEST(a_token_keeps_its_content)
 {

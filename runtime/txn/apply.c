@@ -13,6 +13,7 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/codec.h"
@@ -131,7 +132,7 @@ static err_t add_to(const struct txn_row *row, int64_t delta, int64_t *ret)
     int64_t old;
     if (row->value.len > DECIMAL_MAX || !decimal_parse(row->live ? row->value : BYTES("0"), &old))
         return ERR_NOT_A_NUMBER;
-    return __builtin_add_overflow(old, delta, ret) ? ERR_OVERFLOW : ERR_OK;
+    return ckd_add(ret, old, delta) ? ERR_OVERFLOW : ERR_OK;
 }
 
 /* Returns the key's row, with its value if that may be a number. */

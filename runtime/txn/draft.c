@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <stdckdint.h>
 
 #include "base/decimal.h"
 #include "base/hlc.h"
@@ -302,7 +303,7 @@ err_t txn_draft_add_to(struct txn_draft *d, struct bytes key, int64_t delta,
     if (row->live && (row->value.len >= TXN_SUM_ROOM || !decimal_parse(row->value, &old)))
         return err_set(e, ERR_NOT_A_NUMBER,
                        "the key's value is not a decimal number of 64 bits: put a number first");
-    if (__builtin_add_overflow(old, delta, sum))
+    if (ckd_add(sum, old, delta))
         return err_set(e, ERR_OVERFLOW, "the sum does not fit into 64 bits");
     snprintf(text, sizeof text, "%" PRId64, *sum);
     bool has_none = expiry->ttl_ms == 0 && expiry->expires == 0 && expiry->lease.key.len == 0;

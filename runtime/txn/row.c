@@ -1,5 +1,7 @@
 #include "txn/row.h"
 
+#include <stdckdint.h>
+
 #include "base/hlc.h"
 #include "sized.h"
 
@@ -145,7 +147,7 @@ uint64_t txn_row_due(const struct txn_row *row, uint32_t retention_s)
     if (row->live || row->version == 0 || (row->changed == 0 && row->timer.id != 0))
         return row->expires != 0 ? row->expires : UINT64_MAX;
     uint64_t since = row->version > row->changed ? row->version : row->changed, due;
-    return __builtin_add_overflow(since, retention_in_stamps(retention_s), &due) ? UINT64_MAX : due;
+    return ckd_add(&due, since, retention_in_stamps(retention_s)) ? UINT64_MAX : due;
 }
 
 uint64_t txn_floor(uint64_t stamp, uint32_t retention_s)

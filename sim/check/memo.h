@@ -7,7 +7,6 @@
  * state. So it could cause a wrong LINEAR_NO, but never a wrong LINEAR_YES. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,7 +1,6 @@
 /* What a simulator could not judge. A mistake may hide there, so it must stay a small share. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -90,8 +90,8 @@ struct watched {
     ((condition)                                                                                   \
          ? (void)0                                                                                 \
          : invariants_fail(w, 0, &(struct row){ family, .key = (row_key) }, rule, #condition))
-_Noreturn void invariants_fail(const struct watched *w, uint64_t region, const struct row *row,
-                               const char *rule, const char *condition);
+[[noreturn]] void invariants_fail(const struct watched *w, uint64_t region, const struct row *row,
+                                  const char *rule, const char *condition);
 
 /* Returns the running store with this id, or NULL. */
 struct watched *invariants_store(const struct invariants *all, uint64_t id);

@@ -2,7 +2,6 @@
  * ends only that run, and is reported as its result. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

@@ -28,7 +28,6 @@
  *   seeds.c     runs many storms */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

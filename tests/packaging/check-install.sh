@@ -80,7 +80,7 @@ else
 fi
 mkdir "$work/fetch"
 cat >"$work/fetch/CMakeLists.txt" <<CMAKE
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 4.4)
 project(app LANGUAGES C)
 include(FetchContent)
 FetchContent_Declare(flotilla $sources OVERRIDE_FIND_PACKAGE)

@@ -17,7 +17,7 @@ says '--target product'
 case_of 'CMake names all that is missing'
 mkdir "$tmp/project" "$tmp/libraries"
 cat >"$tmp/project/CMakeLists.txt" <<END
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(small C)
 include($PWD/cmake/packages.cmake)
 END

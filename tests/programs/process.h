@@ -4,7 +4,6 @@
  * libuv, RocksDB and real files, so SIGKILL has the same effect as in production. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -5,7 +5,6 @@
  * times are those of env_now(). */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

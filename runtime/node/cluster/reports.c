@@ -185,7 +185,7 @@ static void add_samples(const struct heartbeat_builder *builder, const struct re
 /* Adds the zones of the region's requests to the report. `zones` may be NULL. */
 static void add_zones(const struct region_zones *zones, struct pd_report *report)
 {
-    _Static_assert((int)REGION_ZONES_MAX <= (int)PD_ZONES_MAX, "a report has room for all zones");
+    static_assert((int)REGION_ZONES_MAX <= (int)PD_ZONES_MAX, "a report has room for all zones");
     report->region.zones = report->zones;
     report->region.zone_count = zones != NULL ? zones->count : 0;
     for (size_t i = 0; i < report->region.zone_count; i++) {

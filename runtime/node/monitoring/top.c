@@ -11,7 +11,7 @@
 #include "parts.h"
 #include "tenants.h"
 
-_Static_assert((int)HOT_KEY_BYTES >= PD_PREFIX_MAX, "a cut key has the rights of the whole one");
+static_assert((int)HOT_KEY_BYTES >= PD_PREFIX_MAX, "a cut key has the rights of the whole one");
 
 enum { SAMPLES_MIN = 3 }; /* a key with fewer may have been picked by chance */
 enum { GATEWAYS_MAX = 1024 };

@@ -134,7 +134,7 @@ struct procedure_call {
 
     struct txn_pause pause; /* after it has met a lock */
     struct arena arena;
-    _Alignas(16) uint8_t room[512];
+    alignas(16) uint8_t room[512];
 };
 
 /* Returns what the requests that a call makes inherit from it: deadline, trace and zone. */

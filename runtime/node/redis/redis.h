@@ -6,7 +6,6 @@
  * A connection has at most one call at a time, so its commands take effect in their order. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

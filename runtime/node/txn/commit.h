@@ -60,7 +60,7 @@ struct txn_commit {
     struct bytes body;
     struct region_write write;
     struct arena arena;
-    _Alignas(16) uint8_t room[2048];
+    alignas(16) uint8_t room[2048];
 };
 
 /* Makes one attempt, which ends with one of the three functions below. */

@@ -19,7 +19,7 @@ struct page {
     struct buf charged; /* the request to forward, if a client's looks like that of a sweeper */
     bool has_ticked;
     struct arena arena; /* the request */
-    _Alignas(16) uint8_t room[512];
+    alignas(16) uint8_t room[512];
 };
 
 static void page_free(struct page *p)

@@ -15,10 +15,10 @@ struct plain_write {
     struct node_txn *txn;
     struct region_write *request, region;
     struct txn_pause pause;
-    uint64_t since;                 /* the stamp at its arrival */
-    struct buf *encoded;            /* the step of each command */
-    struct arena arena;             /* the arrays with an item for each command */
-    _Alignas(16) uint8_t room[512]; /* enough for one command */
+    uint64_t since;                /* the stamp at its arrival */
+    struct buf *encoded;           /* the step of each command */
+    struct arena arena;            /* the arrays with an item for each command */
+    alignas(16) uint8_t room[512]; /* enough for one command */
 };
 
 static void write_end(struct plain_write *p, err_t rc)

@@ -319,7 +319,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *request)
 
 static void decode_response(const struct fan_out_part *part, struct bytes response)
 {
-    _Alignas(16) uint8_t room[SMALL_MESSAGE];
+    alignas(16) uint8_t room[SMALL_MESSAGE];
     struct arena arena;
     arena_init(&arena, PB_ARENA_BYTES_MAX, room, sizeof room);
     const PbTxnStepResponse *m = PB_DECODE(TxnStepResponse, response, &arena, NULL);

@@ -64,7 +64,7 @@ bool pd_directives_is_done(const struct pd_directive *directive, const struct pd
     return arrived && (directive->from == 0 || pd_check_find_peer(r, directive->from) == NULL);
 }
 
-_Static_assert(offsetof(struct pd_store_view, id) == 0, "stores are compared like their ids");
+static_assert(offsetof(struct pd_store_view, id) == 0, "stores are compared like their ids");
 
 void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_view *stores,
                                size_t count)

@@ -4,7 +4,6 @@
  *                                                  the next PD leader continues from `end` */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -11,7 +11,6 @@
  * cluster begins at the min_version of its first PD leader: that store talks to no store with an older program. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

@@ -14,7 +14,6 @@
  *    and follows their slowdowns (background.c). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum governor_kind { GOVERNOR_WRITES, GOVERNOR_GETS, GOVERNOR_SYNCS, GOVERNOR_KINDS };

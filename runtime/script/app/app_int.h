@@ -193,7 +193,7 @@ void script_app_seal(lua_State *L, const char *name);
 /* Sets app->place to the line of Lua that is running, outside of lua/redis. Allocates nothing. */
 void script_app_locate(lua_State *L, struct script_app *app);
 /* Raises an error that begins with that line. Unlike luaL_error(), it also finds it behind pcall(). */
-_Noreturn void script_app_raise(lua_State *L, const char *format, ...) PRINTF_LIKE(2, 3);
+[[noreturn]] void script_app_raise(lua_State *L, const char *format, ...) PRINTF_LIKE(2, 3);
 
 /* ---- tx.c ---- */
 

@@ -153,8 +153,8 @@ struct reader {
     bool takes_any_number;
 };
 
-static _Noreturn void refuse(lua_State *L, const struct reader *r, const char *expected,
-                             const char *found)
+[[noreturn]] static void refuse(lua_State *L, const struct reader *r, const char *expected,
+                                const char *found)
 {
     found = found != NULL ? found : r->at == r->end ? "T_END" : "invalid token";
     script_app_raise(L, "Expected %s but found %s at character %td", expected, found,

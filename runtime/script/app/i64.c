@@ -5,6 +5,7 @@
 
 #include <ctype.h>
 #include <math.h>
+#include <stdckdint.h>
 
 #include "base/decimal.h"
 #include "sandbox/sandbox.h"
@@ -89,7 +90,7 @@ static int l_operate(lua_State *L)
     case '~':
         return push_object(L, -a);
     case '*':
-        if (__builtin_mul_overflow(magnitude(a), magnitude(b), &product))
+        if (ckd_mul(&product, magnitude(a), magnitude(b)))
             return push_object(L, (script_integer)UINT64_MAX + 1);
         return push_object(L, a * b);
     case '/':

@@ -82,7 +82,7 @@ struct reader {
     const char *begin, *at, *end;
 };
 
-static _Noreturn void refuse(lua_State *L, const struct reader *r, const char *why)
+[[noreturn]] static void refuse(lua_State *L, const struct reader *r, const char *why)
 {
     script_app_raise(L, "json.decode, byte %zu: %s", (size_t)(r->at - r->begin) + 1, why);
 }

@@ -7,7 +7,6 @@
  * max_bytes gets the field `value` beside `default`. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include <lua.h>

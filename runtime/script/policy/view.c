@@ -30,7 +30,7 @@ struct view {
     struct script_view_summary *summaries;
     bool summarized; /* `store_indexes`, `expected` and `summaries` are filled */
     struct ids store_ids, region_ids;
-    _Alignas(16) char block[]; /* memory of all arrays */
+    alignas(16) char block[]; /* memory of all arrays */
 };
 
 /* ---- Keys ---------------------------------------------------------------------------------- */
@@ -332,8 +332,8 @@ static inline uint32_t find_id(struct ids *ids, const void *first, size_t stride
     return SCRIPT_VIEW_NONE;
 }
 
-_Static_assert(offsetof(struct pd_store_view, id) == 0 && offsetof(struct pd_region_view, id) == 0,
-               "id_at() reads the first field");
+static_assert(offsetof(struct pd_store_view, id) == 0 && offsetof(struct pd_region_view, id) == 0,
+              "id_at() reads the first field");
 
 uint32_t script_view_find_store(struct view *view, uint64_t id)
 {

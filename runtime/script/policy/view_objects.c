@@ -496,7 +496,7 @@ static const struct field view_fields[] = {
     { "trace", COMPUTED, 0, push_trace },
 };
 #undef AT
-_Static_assert(sizeof(size_t) == sizeof(uint64_t), "counts are read as u64");
+static_assert(sizeof(size_t) == sizeof(uint64_t), "counts are read as u64");
 
 /* ---- Metatables ---------------------------------------------------------------------------- */
 

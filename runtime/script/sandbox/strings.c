@@ -3,6 +3,7 @@
 #include "sandbox.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/decimal.h"
@@ -99,7 +100,7 @@ static int l_rep(lua_State *L)
     /* clamped to 1e15, so that the conversion to an integer cannot overflow */
     uint64_t count = n >= 1 ? (n < 1e15 ? (uint64_t)n : (uint64_t)1e15) : 0;
     uint64_t total = 0;
-    if (count > 0 && (__builtin_mul_overflow(count, (uint64_t)len + separator_len, &total)))
+    if (count > 0 && (ckd_mul(&total, count, (uint64_t)len + separator_len)))
         total = UINT64_MAX;
     charge_result(L, total);
     script_limit_charge(L, total > 0 ? count : 0);

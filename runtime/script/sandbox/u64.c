@@ -1,6 +1,7 @@
 #include "u64.h"
 
 #include <math.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/units.h"
@@ -102,7 +103,7 @@ static int l_le(lua_State *L)
 static int l_add(lua_State *L)
 {
     uint64_t sum;
-    if (__builtin_add_overflow(script_u64_check(L, 1), script_u64_check(L, 2), &sum))
+    if (ckd_add(&sum, script_u64_check(L, 1), script_u64_check(L, 2)))
         return luaL_error(L, "the sum is above 2^64 - 1");
     script_u64_push(L, sum);
     return 1;
@@ -111,7 +112,7 @@ static int l_add(lua_State *L)
 static int l_sub(lua_State *L)
 {
     uint64_t difference;
-    if (__builtin_sub_overflow(script_u64_check(L, 1), script_u64_check(L, 2), &difference))
+    if (ckd_sub(&difference, script_u64_check(L, 1), script_u64_check(L, 2)))
         return luaL_error(L, "the difference is below 0, and a u64 has no sign");
     script_u64_push(L, difference);
     return 1;

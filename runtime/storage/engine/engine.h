@@ -25,7 +25,6 @@
  * functions, but only one at a time may flush, or use the same batch or iterator. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

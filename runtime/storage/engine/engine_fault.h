@@ -2,7 +2,6 @@
  * restarts. One table reads it; no other code may search it. A text that the table does not know proves nothing. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"

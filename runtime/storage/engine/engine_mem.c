@@ -41,7 +41,7 @@ enum {
     FILE_MAX_GROWTH = 4,
     ROW_CACHE_BYTES_MAX = 128 << 10, /* a simulation opens many engines, with few rows each */
 };
-static const char magic[8] = "FLOTMEM1";
+[[gnu::nonstring]] static const char magic[8] = "FLOTMEM1";
 
 struct engine_iter {
     struct engine_front_iter front;

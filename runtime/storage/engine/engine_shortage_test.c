@@ -462,7 +462,7 @@ TEST(a_scan_whose_next_file_is_damaged_fails)
 enum { COMPACTED_FILES = 20 };
 
 /* Replaces RocksDB's function: spares the first files, as if they were being compacted. */
-__typeof__(rocksdb_delete_file_in_range_cf) __wrap_rocksdb_delete_file_in_range_cf;
+typeof(rocksdb_delete_file_in_range_cf) __wrap_rocksdb_delete_file_in_range_cf;
 void __wrap_rocksdb_delete_file_in_range_cf(rocksdb_t *db,
                                             rocksdb_column_family_handle_t *column_family,
                                             const char *start_key, size_t start_key_len,

@@ -15,7 +15,7 @@ enum { KEYS = 50 };
  * free. A tmpfs that was mounted with size=0 reports 0. */
 static fsblkcnt_t blocks = 1 << 30;
 /* The next statvfs() writes a key to this store. A flush calls it to check for room. */
-static _Thread_local struct storage *write_in_statvfs;
+static thread_local struct storage *write_in_statvfs;
 
 int statvfs(const char *path, struct statvfs *ret)
 {

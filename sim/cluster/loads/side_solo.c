@@ -8,6 +8,7 @@
 #include "side_int.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 
 #include "base/decimal.h"
 #include "base/hlc.h"
@@ -224,7 +225,7 @@ static err_t try_write(struct solo *s, const PbTxnWrite *w, int64_t *sum)
         return ERR_NOT_FOUND;
     if (w->kind == TXN_WRITE_ADD && row->live && !decimal_parse(value_of(row), sum))
         return ERR_NOT_A_NUMBER;
-    return __builtin_add_overflow(*sum, w->delta, sum) ? ERR_OVERFLOW : ERR_OK;
+    return ckd_add(sum, *sum, w->delta) ? ERR_OVERFLOW : ERR_OK;
 }
 
 /* Checks and leases come before the other errors of writes. Only a single step must name the first false check. */
