@@ -1,4 +1,4 @@
-# Thin names over CMake presets and scripts. On a fresh Debian 12, `make demo` and `make test` need nothing else.
+# Thin names over CMake presets and scripts. On a fresh Debian 12 with GCC 16 and CMake 4.4, `make demo` and `make test` need nothing else.
 .PHONY: deps deps-smoke deps-test deps-bench build build-all build-dev check demo test test-all test-system test-deep endurance soak soak-coverage test-mutations bench install uninstall package lint format clean help
 JOBS ?= $(shell nproc)
 HOURS ?= 1

@@ -78,12 +78,12 @@ struct client_op *client_op_new(uint16_t method, unsigned flags, size_t size, si
 
 struct client_op *client_op_grow(struct client_op *op, size_t tail)
 {
-    op = realloc(op, memory_of(op->size, tail));
-    if (op != NULL) {
-        list_init(&op->link);
-        list_init(&op->exactly_once);
+    struct client_op *grown = realloc(op, memory_of(op->size, tail));
+    if (grown != NULL) {
+        list_init(&grown->link);
+        list_init(&grown->exactly_once);
     }
-    return op;
+    return grown;
 }
 
 void client_op_free(struct client_op *op)

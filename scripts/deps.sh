@@ -39,7 +39,7 @@ bench=(jq redis-server redis-tools etcd-server golang-go golang-etcd-server-dev 
 platforms=(debootstrap buildah systemd-container iproute2 jq procps)
 tree=(iproute2 jq curl openssl procps) # for the tests that platforms.sh runs in a tree
 # For a cross-build, after `dpkg --add-architecture arm64`. It replaces some libraries of the group build.
-arm64=(gcc-aarch64-linux-gnu qemu-user cmake ninja-build pkg-config protobuf-c-compiler luajit iproute2)
+arm64=(clang-22 gcc-aarch64-linux-gnu qemu-user ninja-build pkg-config protobuf-c-compiler luajit iproute2)
 for name in "${build[@]}"; do [[ $name != lib*-dev ]] || arm64+=("$name:arm64"); done
 npm=(bullmq@6.9.14 ioredis@6.2.0 redis@6.4.0 redlock@4.2.0)
 

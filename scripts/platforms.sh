@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests other platforms than this machine's: docs/reference/platforms.md. Needs root and a mirror of Debian.
+# Tests other platforms than this machine's: docs/reference/platforms.md. Needs root, a mirror of Debian, and micromamba.
 #
 #   scripts/platforms.sh [debian13|arm64|image|service]...      default: all
 #
@@ -14,10 +14,19 @@ jobs=${JOBS:-$(nproc)}
 
 inside() { tree_run "$tree" env --chdir /src "$@"; }
 
+# add_tools: gives the tree GCC and CMake from conda-forge. The compiler uses the tree's own libraries.
+add_tools() {
+    local program
+    micromamba create -q -y -p "$tree/opt/tools" --override-channels -c conda-forge gcc_impl_linux-64=16 cmake=4.4
+    for program in cmake ctest cpack; do ln -s /opt/tools/bin/$program "$tree/usr/local/bin"; done
+    for program in gcc cc; do wrap /usr/local/bin/$program '/opt/tools/bin/x86_64-conda-linux-gnu-gcc --sysroot=/'; done
+}
+
 # prepare NAME: sets $tree to a Debian 13 with the current sources.
 prepare() {
     tree=$trees/$1
     [ -d "$tree" ] || tree_new trixie "$tree"
+    [ -e "$tree/usr/local/bin/cc" ] || add_tools
     mkdir -p "$tree/src"
     find "$tree/src" -mindepth 1 -maxdepth 1 ! -name build -exec rm -rf {} +
     git ls-files -z --cached --others --exclude-standard | tar -c --null -T - | tar -xC "$tree/src"

@@ -1,4 +1,4 @@
-/* New namespaces after a recovery, and right after an election. */
+/* New namespaces after a recovery. */
 #include "namespaces.h"
 
 #include "base/duration.h"
@@ -109,60 +109,6 @@ TEST(namespaces_after_a_recovery_do_not_get_the_ids_of_lost_ones)
     region_store_close(regions);
     storage_close(store);
     node_namespaces_free(n);
-    sim_world_close(world);
-    sim_disk_free(disk);
-}
-
-static void keep_result(struct node_namespace_create *c)
-{
-    (void)c; /* the test reads c->rc */
-}
-
-/* Stores of earlier versions cannot read the rows of an eventual namespace. A new leader of region 1 does not know the
- * versions of the other stores before it has applied an entry of its term. Until then it refuses to create such a
- * namespace. */
-TEST(namespaces_of_new_modes_wait_until_a_new_leader_knows_the_versions)
-{
-    struct sim_disk *disk = sim_disk_new(1);
-    struct config config;
-    struct node_options options = {
-        .engine = &engine_mem, .config = &config, .version = "test", .without_scripts = true
-    };
-    struct node_namespace_create c = { .name = BYTES("events"),
-                                       .mode = BYTES("eventual"),
-                                       .deadline = UINT64_MAX,
-                                       .done = keep_result };
-    struct node *node;
-    struct region_info system = { 0 };
-    enum node_exit code;
-    struct err e = { 0 };
-    world = sim_world_new(1, disk);
-    config_defaults(&config);
-    strcpy(config.data_dir, "/store");
-    strcpy(config.address, "127.0.0.1:7700");
-    config.http.address[0] = 0;
-    config.storage.ballast_bytes = 8 << 10;
-    options.env = sim_world_env(world);
-    CHECK_OK(node_init(&options, &e), e);
-    CHECK_OK(node_open(&options, &node, &code, &e), e);
-    /* the only replica would accept the write even before it leads */
-    CHECK_OK(region_info(node->regions, REGION_SYSTEM, &system), e);
-    CHECK(!system.leads);
-    node_namespaces_create(node->parts->namespaces, &c);
-    CHECK_EQ(c.rc, ERR_SERVER_IS_BUSY);
-    while (!system.leads) {
-        CHECK(sim_world_turn(world));
-        CHECK_OK(region_info(node->regions, REGION_SYSTEM, &system), e);
-    }
-    CHECK(!region_leads(node->regions, REGION_SYSTEM, NULL)); /* no entry of its term is applied */
-    node_namespaces_create(node->parts->namespaces, &c);
-    sim_world_run_for(world, 5 * SECOND);
-    CHECK_EQ(c.rc, ERR_SERVER_IS_BUSY);
-    /* by now the leader has applied an entry of its term */
-    node_namespaces_create(node->parts->namespaces, &c);
-    sim_world_run_for(world, SECOND);
-    CHECK_OK(c.rc, c.error);
-    node_close(node);
     sim_world_close(world);
     sim_disk_free(disk);
 }

@@ -145,6 +145,7 @@ static size_t put_embedded(const struct fixture *f, const char *folder)
     make_folder(f, "lua/lib/verbs");
     make_folder(f, "lua/admin");
     make_folder(f, "lua/passes");
+    make_folder(f, "lua/migrate");
     make_folder(f, "lua/guards");
     make_folder(f, "lua/lib/guards");
     make_folder(f, "lua/lib/replay");

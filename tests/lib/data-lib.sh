@@ -74,7 +74,7 @@ for row in json.load(sys.stdin): print(*(row[name] for name in sys.argv[1:] if r
 }
 
 # Sends each line of standard input as a Redis command. The port is 60 above that of the last node.
-resp() { "$python" -S tests/upgrade/resp.py $((${FLOTILLA_ENDPOINT##*:} + 60)); }
+resp() { "$python" -S tests/upgrade/send_commands.py $((${FLOTILLA_ENDPOINT##*:} + 60)); }
 
 # add_once IDEMPOTENCY_KEY [KEY]: adds 1 to a key of the namespace "shop", over HTTP
 add_once() {

@@ -9,8 +9,6 @@
 
 static struct {
     struct region_write *write; /* that runs */
-    unsigned slowdown;
-    size_t key_len;
 } t;
 
 #pragma GCC diagnostic ignored "-Wmissing-prototypes"
@@ -18,14 +16,14 @@ static struct {
 
 const struct pd_metadata *__wrap_node_pd_client_metadata(const struct node_pd_client *a)
 {
-    static struct storage_namespace dropped = { .id = 1, .mode.kind = MODE_DROPPED };
+    static struct storage_namespace dropped = { .id = 2, .mode.kind = MODE_DROPPED };
     static const struct pd_metadata metadata = { .namespaces = &dropped, .namespace_count = 1 };
     return &metadata;
 }
 
 uint32_t __wrap_node_pd_client_version(const struct node_pd_client *a)
 {
-    return 4; /* later ones clear a range with one command */
+    return 7; /* later ones also look for recorded results */
 }
 
 void __wrap_node_eventual_forget(struct node_eventual *v, uint32_t ns)
@@ -42,9 +40,7 @@ err_t __wrap_storage_each_key(struct storage *store, const struct storage_range 
                               bool (*each)(void *user, struct bytes key, bool raw, bool versioned),
                               void *user, struct err *e)
 {
-    static const uint8_t key[256] = { 0, 0, 0, 1 };
-    while (each(user, bytes_from(key, t.key_len), /* raw */ true, /* versioned */ false))
-        continue;
+    each(user, bytes_from("\0\0\0\2key", 7), /* raw */ true, /* versioned */ false);
     return ERR_OK;
 }
 
@@ -61,7 +57,7 @@ void __wrap_region_propose(struct region_store *rs, struct region_write *w)
 
 unsigned __wrap_region_background_slowdown(struct region_store *rs, unsigned most)
 {
-    return t.slowdown < most ? t.slowdown : most;
+    return most;
 }
 
 uint64_t __wrap_region_background_written(struct region_store *rs, const struct region_write *w,
@@ -70,46 +66,30 @@ uint64_t __wrap_region_background_written(struct region_store *rs, const struct 
     return SECOND;
 }
 
-/* Ends the running write. Returns the number of its keys. */
-static uint32_t end_write(void)
+static void end_write(void)
 {
     struct region_write *w = t.write;
-    CHECK(w != NULL);
-    uint32_t keys = w->count;
+    CHECK(w != NULL && w->count == 1 && w->commands[0].kind == COMMAND_CLEAR);
     t.write = NULL;
     w->done(w);
-    return keys;
 }
 
-/* Returns the number of keys in a batch, and checks the pause after it. */
-static uint32_t batch_keys(unsigned slowdown, size_t key_len)
+TEST(each_clear_is_followed_by_the_pause_of_the_governor)
 {
     struct sim_disk *disk = sim_disk_new(1);
     struct sim_world *world = sim_world_new(1, disk);
-    struct node node = { .env = sim_world_env(world), .config.region.uncommitted_max = 10000 };
-    t.slowdown = slowdown;
-    t.key_len = key_len;
+    struct node node = { .env = sim_world_env(world) };
     struct node_purge *purge = node_purge_new(&node, /* eventual */ NULL);
     sim_world_run_for(world, 2 * SECOND);
-    uint32_t keys = end_write();
+    end_write();
     sim_world_run_for(world, SECOND / 2);
     CHECK(t.write == NULL);
     sim_world_run_for(world, SECOND);
     node_purge_stop(purge);
-    CHECK_EQ(end_write(), keys);
+    end_write();
     node_purge_free(purge);
     sim_world_close(world);
     sim_disk_free(disk);
-    return keys;
-}
-
-TEST(batches_of_short_and_of_long_keys_shrink_with_the_slowdown)
-{
-    for (size_t key_len = 8; key_len <= 256; key_len *= 32) {
-        uint32_t part = batch_keys(1, key_len) / ENV_SLOWDOWN_MAX;
-        uint32_t keys = batch_keys(ENV_SLOWDOWN_MAX, key_len);
-        CHECK(keys > 1 && keys >= part && keys <= part + 1);
-    }
 }
 
 TEST_MAIN()

@@ -87,6 +87,7 @@ TEST(a_node_keeps_the_list_for_its_next_start)
     }
     buf_free(&file);
     pd_revoked_free(&after.revoked);
+    free(after.apps);
 }
 
 /* Revokes `count` names of this length, in descending order. */

@@ -59,7 +59,7 @@ static void put_quoted(struct out *o, struct bytes s)
         char escape[8];
         n = utf8_next_visible(bytes_from(s.data + i, s.len - i));
         if (n > 0) {
-            put_text(o, c == quote[0] || c == '\\' ? "\\" : "");
+            put_text(o, c == (uint8_t)quote[0] || c == '\\' ? "\\" : "");
             put(o, bytes_from(s.data + i, n));
         } else {
             snprintf(escape, sizeof escape, "\\%03u", c);

@@ -90,8 +90,9 @@ static err_t families_init(struct families *families, const char *path, bool fou
         char *text = NULL;
         families->listed =
             rocksdb_list_column_families(all->plain, path, &families->listed_count, &text);
-        if (text != NULL) {
-            families->listed = NULL;
+        if (text != NULL) { /* RocksDB has allocated a list all the same */
+            rocksdb_list_column_families_destroy(families->listed, families->listed_count);
+            *families = (struct families){ 0 };
             return engine_rocks_error(e, text, "could not list the families");
         }
     }

@@ -1,6 +1,6 @@
 """Sends each line of standard input as a Redis command, and prints it with its reply.
 
-    resp.py PORT
+    send_commands.py PORT
 
 A first word in lower case takes out of the reply what depends on the time, or on the order of
 storage. The output is part of the recorded rows in data/, so its format cannot change.
