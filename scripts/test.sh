@@ -76,7 +76,7 @@ check_smoke_list() { # TEST...
 
 # programs_of PRESET TEST...: prints the programs and libraries that the commands of these tests name, as targets.
 programs_of() {
-    grep -rhF --include=CTestTestfile.cmake "$(printf 'add_test([=[%s]=]\n' "${@:2}")" "build/$1" |
+    grep -rhF --include=CTestTestfile.cmake "$(printf 'add_test("%s"\n' "${@:2}")" "build/$1" |
         grep -oP "/build/$1/\K(bin|lib)/[^\"]+" | sort -u
 }
 

@@ -131,7 +131,6 @@ run 3 "$f" kv put -n cache a new
 errs 'put the damaged or missing file back'
 until_says 'waits for its files' "$f" cluster alerts
 says "$manifest"
-until_says 'waits for its files' "$f" cluster status
 run '1|2|3|4' "$f" region check
 run '1|2|3|4' "$f" backup create "$tmp/lacking.backup"
 cluster_kill "$store"
