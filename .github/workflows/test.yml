@@ -1,5 +1,4 @@
-# The lanes of make test-all, one job each. Tests that need data of other projects, or a tool that Debian lacks, such as
-# lua-language-server, are skipped (tests/README.md).
+# The lanes of make test-all, one job each. Tests that need data of other projects are skipped (tests/README.md).
 name: test
 
 on:
@@ -26,16 +25,25 @@ jobs:
       - name: Install git
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends ca-certificates git make
+          apt-get install -y --no-install-recommends bzip2 ca-certificates git make
           git config --system safe.directory '*'
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the tests of the releases come from the history
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install GCC, CMake and Node.js
+        shell: bash
+        run: |
+          micromamba create -q -y -p /opt/tools --override-channels -c conda-forge gcc_impl_linux-64=16 cmake=4.4 nodejs=26
+          cd /usr/local/bin
+          ln -s /opt/tools/bin/{cmake,ctest,cpack,node,npm,npx} .
+          printf '#!/bin/sh\nexec /opt/tools/bin/x86_64-conda-linux-gnu-gcc --sysroot=/ "$@"\n' | tee cc >gcc
+          chmod +x cc gcc
       - if: matrix.lane == 'smoke'
         run: make test
-      - if: matrix.lane == 'dev'
-        run: apt-get install -y --no-install-recommends npm # for ESLint
       - if: matrix.lane == 'tsan' || matrix.lane == 'dev'
         run: echo 28 >/proc/sys/vm/mmap_rnd_bits # the sanitizers of Debian 12 crash with more random bits in addresses
       - if: matrix.lane != 'smoke'
