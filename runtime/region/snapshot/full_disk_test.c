@@ -1,6 +1,8 @@
 /* Tests snapshots for which the disk has no room. */
 #include "testing/fixture_change.inc"
 
+#include "storage/disk_account.h"
+
 /* A power failure has lost the rows of a snapshot, and the disk has no space to write them again. The store must still
  * serve its other region. */
 TEST(snapshot_on_a_full_disk_delays_only_its_region)
@@ -31,6 +33,12 @@ TEST(snapshot_on_a_full_disk_delays_only_its_region)
     CHECK_EQ(put_now(c, f, "k7", "new"), ERR_OK);
     CHECK_STR(get_now(c, f, "k7"), "new");
     sim_disk_set_capacity(f->disk, 0); /* the default: plenty of space */
+    /* compactions claim all of it, and would do so for as long as the snapshot's file is there */
+    for (unsigned ms = 0; info_of(f, 1).id == 0; ms++) {
+        CHECK(ms < 10000);
+        storage_account(f->store)->compactions = UINT64_C(1) << 50;
+        run_for(c, MS);
+    }
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     compare(c, 20);

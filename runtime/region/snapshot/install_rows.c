@@ -35,7 +35,8 @@ static err_t delete_old_rows(struct region_install *install)
                : rc;
 }
 
-/* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot. */
+/* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot. The rest may use the room of the
+ * compactions, because the end of the installation frees the file, which is larger. */
 static err_t check_room(struct region_install *install)
 {
     const struct region_store *rs = install->rs;
@@ -44,7 +45,7 @@ static err_t check_room(struct region_install *install)
     if (env_stat(rs->env, install->offer.file.path, &is_dir, &file_bytes, NULL) != ERR_OK)
         return ERR_OK; /* region_snapshot_file_import() reports it */
     uint64_t lacks =
-        disk_account_lacks(storage_account(rs->store), rs->env, rs->config.path, DISK_FOR_APPEND,
+        disk_account_lacks(storage_account(rs->store), rs->env, rs->config.path, DISK_FOR_FILE,
                            file_bytes > install->offset ? file_bytes - install->offset : 0);
     return lacks == 0 ? ERR_OK
                       : err_set(&install->error, ERR_DISK_FULL,
