@@ -54,13 +54,6 @@ uint64_t disk_account_room(const struct disk_account *a, enum disk_use use)
                          : UINT64_MAX;
 }
 
-static void update_waived(struct disk_account *a)
-{
-    uint64_t spare = less(disk_account_room(a, DISK_FOR_FILE), a->margin / MARGIN_STEPS);
-    a->waived =
-        a->idle_looks < RESTING_LOOKS ? 0 : less(a->compactions, spare - spare / WAIVED_SHARE);
-}
-
 void disk_account_measured(struct disk_account *a, const struct disk_measurement *m)
 {
     a->available = m->available;
@@ -69,16 +62,19 @@ void disk_account_measured(struct disk_account *a, const struct disk_measurement
     a->rows = m->unflushed;
     a->margin = m->has_compactions ? u64_min(m->total / MARGIN_SHARE, MARGIN_MAX) : 0;
     a->reserve = m->total / 100 * m->reserve_percent;
-    update_waived(a);
 }
 
-void disk_account_compactions(struct disk_account *a, uint64_t bytes, uint64_t unflushed,
-                              bool is_busy)
+void disk_account_looked(struct disk_account *a, const struct disk_look *look)
 {
-    a->compactions = bytes + unflushed;
-    a->at_rest = is_busy ? u64_min(a->at_rest, bytes) : bytes;
-    a->idle_looks = is_busy ? 0 : (unsigned)u64_min(a->idle_looks + 1, RESTING_LOOKS);
-    update_waived(a);
+    assert(look->claimed <= a->compactions);
+    a->compactions += look->bytes + look->unflushed - look->claimed;
+    a->has_looked = true;
+    a->at_rest = look->is_busy ? u64_min(a->at_rest, look->bytes) : look->bytes;
+    a->idle_looks = look->is_busy ? 0 : (unsigned)u64_min(a->idle_looks + 1, RESTING_LOOKS);
+    /* Only a look waives. Between two, the free space may shrink by the output of a compaction that has just begun. */
+    uint64_t spare = less(disk_account_room(a, DISK_FOR_FILE), a->margin / MARGIN_STEPS);
+    a->waived =
+        a->idle_looks < RESTING_LOOKS ? 0 : less(a->compactions, spare - spare / WAIVED_SHARE);
 }
 
 void disk_account_applied(struct disk_account *a, uint64_t bytes)

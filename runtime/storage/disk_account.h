@@ -2,8 +2,8 @@
  *
  *   free space   |<-------------------------------------------------------------------------------------------->|
  *   ENGINE       | files |                                                    flushes and compactions
- *   FILE         | files | rows |                                             log segments
- *   APPEND       | files | rows | compactions |                               entries of followers; copied rows
+ *   FILE         | files | rows |                                             log segments; installed snapshots
+ *   APPEND       | files | rows | compactions |                               entries of followers; history
  *   DELETE       | files | rows | compactions | |                             writes that shrink the data
  *   GROWTH       | files | rows | compactions |  |                            values in the entries of followers
  *   WRITE        | files | rows | compactions |    |                          other writes; snapshots
@@ -44,6 +44,7 @@ struct disk_account {
     _Atomic uint64_t at_rest;                  /* `compactions` when the engine was last idle */
     _Atomic uint64_t margin, reserve;
     _Atomic unsigned idle_looks; /* in a row, which have found no flush and no compaction */
+    _Atomic bool has_looked;     /* until then `compactions` lacks the files of earlier runs */
 };
 
 struct storage;
@@ -57,9 +58,17 @@ struct disk_measurement {
     bool has_compactions;     /* false: the engine needs no margin */
 };
 void disk_account_measured(struct disk_account *a, const struct disk_measurement *m);
-/* Replaces the claim of the compactions. `unflushed` rows will add to their `bytes`. */
-void disk_account_compactions(struct disk_account *a, uint64_t bytes, uint64_t unflushed,
-                              bool is_busy);
+
+/* What the engine finds when it looks at its files. */
+struct disk_look {
+    uint64_t claimed;   /* disk_account.compactions before the look */
+    uint64_t bytes;     /* that the largest compactions may write */
+    uint64_t unflushed; /* bytes of the rows that will add to them */
+    bool is_busy;       /* a flush or compaction runs, or is about to */
+};
+/* Replaces the claim of the compactions. A look takes time, and rows that were applied meanwhile keep their claim. One
+ * thread at a time. */
+void disk_account_looked(struct disk_account *a, const struct disk_look *look);
 
 /* Returns the free space that this use must leave, beside the claims of files. */
 uint64_t disk_account_floor(const struct disk_account *a, enum disk_use use);

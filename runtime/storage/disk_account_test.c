@@ -13,6 +13,11 @@ static void measure(struct disk_account *a, uint64_t available, uint64_t unflush
                                                          .has_compactions = true });
 }
 
+static void look(struct disk_account *a, uint64_t bytes, bool is_busy)
+{
+    disk_account_looked(a, &(struct disk_look){ a->compactions, bytes, .is_busy = is_busy });
+}
+
 TEST(uses_give_way_in_their_order)
 {
     struct prng prng;
@@ -20,7 +25,7 @@ TEST(uses_give_way_in_their_order)
     for (unsigned i = 0; i < 10000; i++) {
         struct disk_account a = { 0 };
         measure(&a, prng_below(&prng, TOTAL), prng_below(&prng, 64 * MIB));
-        disk_account_compactions(&a, prng_below(&prng, TOTAL / 2), 0, prng_chance(&prng, 1, 2));
+        look(&a, prng_below(&prng, TOTAL / 2), prng_chance(&prng, 1, 2));
         disk_account_applied(&a, prng_below(&prng, 16 * MIB));
         for (enum disk_use use = DISK_FOR_FILE; use <= DISK_FOR_CHANGES; use++)
             CHECK(disk_account_room(&a, use) <= disk_account_room(&a, use - 1));
@@ -36,7 +41,7 @@ TEST(a_row_takes_room_for_its_flush_and_its_compaction)
     CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), before - 20 * MIB);
     measure(&a, 490 * MIB, 0); /* it is flushed, and the engine has not looked at its files yet */
     CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), before - 20 * MIB);
-    disk_account_compactions(&a, 0, 0, /* is_busy */ false);
+    look(&a, 0, /* is_busy */ false);
     CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), before - 10 * MIB);
 }
 
@@ -44,18 +49,39 @@ TEST(deletes_wait_only_for_an_engine_that_works)
 {
     struct disk_account a = { 0 };
     measure(&a, 40 * MIB, 0);
-    disk_account_compactions(&a, 100 * MIB, 0, /* is_busy */ true);
+    look(&a, 100 * MIB, /* is_busy */ true);
     CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), 0);
-    disk_account_compactions(&a, 100 * MIB, 0, /* is_busy */ false);
+    look(&a, 100 * MIB, /* is_busy */ false);
     CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), 0);
     for (unsigned looks = 0; looks < 5; looks++)
-        disk_account_compactions(&a, 100 * MIB, 0, /* is_busy */ false);
+        look(&a, 100 * MIB, /* is_busy */ false);
     CHECK_EQ(disk_account_room(&a, DISK_FOR_GROWTH), 0);
     uint64_t room = disk_account_room(&a, DISK_FOR_DELETE);
     CHECK(room > MIB && room < 4 * MIB);
     CHECK_EQ(disk_account_room(&a, DISK_FOR_WRITE), 0);
     CHECK(disk_account_full_below(&a) > 100 * MIB);
     disk_account_written(&a, room);
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), 0);
+}
+
+TEST(rows_that_are_applied_during_a_look_keep_their_claim)
+{
+    struct disk_account a = { 0 };
+    measure(&a, 500 * MIB, 0);
+    disk_account_applied(&a, 5 * MIB);
+    struct disk_look slow = { .claimed = a.compactions, .bytes = 20 * MIB, .unflushed = 5 * MIB };
+    disk_account_applied(&a, 30 * MIB);
+    disk_account_looked(&a, &slow);
+    CHECK_EQ(a.compactions, 55 * MIB);
+}
+
+TEST(deletes_do_not_get_the_room_of_a_compaction_that_has_just_begun)
+{
+    struct disk_account a = { 0 };
+    measure(&a, 120 * MIB, 0);
+    for (unsigned looks = 0; looks < 10; looks++)
+        look(&a, 100 * MIB, /* is_busy */ false);
+    measure(&a, 90 * MIB, 0);
     CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), 0);
 }
 
@@ -77,7 +103,7 @@ TEST(two_claims_never_get_the_same_room)
 TEST(a_disk_of_unknown_size_has_room)
 {
     struct disk_account a = { 0 };
-    disk_account_compactions(&a, TOTAL, 0, /* is_busy */ false);
+    look(&a, TOTAL, /* is_busy */ false);
     CHECK_EQ(disk_account_room(&a, DISK_FOR_WRITE), UINT64_MAX);
 }
 

@@ -285,7 +285,8 @@ static unsigned delete_large_values(uint64_t available, uint64_t *batches)
         end_entry(r);
     }
     uint64_t before = r->stamp - 1, batch = apply_number(r->fixture.store->apply);
-    disk_account_compactions(storage_account(r->fixture.store), 0, 0, /* is_busy */ true);
+    struct disk_account *a = storage_account(r->fixture.store);
+    disk_account_looked(a, &(struct disk_look){ a->compactions, .is_busy = true });
     disk_account_measured(storage_account(r->fixture.store),
                           &(struct disk_measurement){ .total = available, .available = available });
     for (uint8_t k = 0; k < COUNT; k++)

@@ -181,8 +181,9 @@ static void claim_disk(struct cluster *c, struct machine *m, bool claims)
 {
     sim_world_stall_lane(m->world, ENV_LANE_BULK, claims ? 10 * SECOND : 0);
     run_for(c, 2 * SECOND); /* the stalled job replaces the claim, but no other follows it */
-    disk_account_compactions(storage_account(m->store), claims ? UINT64_C(1) << 50 : 0,
-                             /* unflushed */ 0, /* is_busy */ claims);
+    struct disk_account *a = storage_account(m->store);
+    disk_account_looked(a, &(struct disk_look){ a->compactions, claims ? UINT64_C(1) << 50 : 0,
+                                                .is_busy = claims });
 }
 
 TEST(log_gets_only_small_entries_while_compactions_have_the_room)

@@ -110,6 +110,8 @@ static bool has_room(const struct region_store *rs, enum disk_use use, uint64_t 
 {
     const struct disk_account *a = storage_account(rs->store);
     uint64_t room = disk_account_room(a, use);
+    if (!a->has_looked && room < SHORT_BYTES)
+        return false;
     return room > COPIES * (before + bytes) ||
            (room > COPIES * before &&
             disk_account_room(a, DISK_FOR_FILE) >= COPIES * before + 2 * bytes);

@@ -125,7 +125,7 @@ struct engine_reclaim {
         lacks_bytes; /* a compaction was left out, because it needs this much more free space */
     uint64_t
         full_lacks_bytes; /* the same for the latest full compaction; kept until the next one begins */
-    /* For disk_account_compactions(). */
+    /* For disk_account_looked(). */
     uint64_t compaction_bytes, unflushed_bytes;
     bool is_busy;
     uint64_t lent_bytes; /* of block_cache_bytes, which the caller uses for something else */

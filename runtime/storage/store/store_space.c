@@ -24,8 +24,10 @@ void storage_reclaim(struct storage *store, bool disk_full)
     r->disk_full = disk_full;
     r->lent_bytes = store_long_index_bytes(store) + storage_changes_stats(store).memory_bytes;
     r->holds = r->holds && store->doubt.is_on;
+    uint64_t claimed = store->account.compactions;
     store->ops->reclaim(store->engine, r);
-    disk_account_compactions(&store->account, r->compaction_bytes, r->unflushed_bytes, r->is_busy);
+    disk_account_looked(&store->account, &(struct disk_look){ claimed, r->compaction_bytes,
+                                                              r->unflushed_bytes, r->is_busy });
     if (r->lacks_bytes > 0 && !lacked_room)
         logger_warn(store->log_to,
                     "the space of deleted keys cannot be freed, because the disk has no room for a "
