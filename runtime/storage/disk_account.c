@@ -85,6 +85,11 @@ void disk_account_applied(struct disk_account *a, uint64_t bytes)
     a->compactions += bytes;
 }
 
+bool disk_account_can_flush(const struct disk_account *a, uint64_t replaced)
+{
+    return a == NULL || a->total == 0 || a->available >= a->at_rest + 2 * less(a->rows, replaced);
+}
+
 void disk_account_written(struct disk_account *a, uint64_t bytes)
 {
     if (a != NULL)

@@ -83,6 +83,8 @@ bool disk_account_is_small(const struct disk_account *a);
 
 /* The engine has got new rows. */
 void disk_account_applied(struct disk_account *a, uint64_t bytes);
+/* Returns true if the waiting rows, without `replaced` bytes of them, can be flushed and then compacted. */
+bool disk_account_can_flush(const struct disk_account *a, uint64_t replaced);
 /* Bytes went to a file without a claim, because their room was checked earlier. */
 void disk_account_written(struct disk_account *a, uint64_t bytes);
 /* Measures the file system of `path`, and returns how many bytes it lacks for `bytes` of this use. */

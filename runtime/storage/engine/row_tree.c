@@ -31,7 +31,7 @@ struct bounds {
 struct row_tree {
     struct node *roots[ENGINE_FAMILIES];
     struct arena rows, nodes; /* apart, so that a search touches few pages */
-    uint64_t bytes;
+    uint64_t bytes, replaced_bytes;
 };
 
 struct row_tree *row_tree_new(void)
@@ -52,6 +52,11 @@ void row_tree_free(struct row_tree *tree)
 uint64_t row_tree_bytes(const struct row_tree *tree)
 {
     return tree->bytes;
+}
+
+uint64_t row_tree_replaced_bytes(const struct row_tree *tree)
+{
+    return tree->replaced_bytes;
 }
 
 bool row_tree_has_family(const struct row_tree *tree, enum engine_family family)
@@ -279,6 +284,7 @@ void row_tree_link(struct row_tree *tree, enum engine_family family, struct tree
     unsigned i = rank(node, key, /* or_equal */ false);
     if (has_key_at(node, i, key)) {
         row->older = node->rows[i];
+        tree->replaced_bytes += row->older->key_len + (uint64_t)row->older->value_len;
         node->rows[i] = row;
     } else {
         insert_at(node, i, row);

@@ -44,6 +44,8 @@ struct row_tree *row_tree_new(void);
 void row_tree_free(struct row_tree *tree);
 /* Returns about the memory of all versions, and of their places in the tree. */
 uint64_t row_tree_bytes(const struct row_tree *tree);
+/* Returns the bytes of the keys and values of all versions but the newest ones. */
+uint64_t row_tree_replaced_bytes(const struct row_tree *tree);
 bool row_tree_has_family(const struct row_tree *tree, enum engine_family family);
 
 /* Copies a row into the tree's memory. `value` NULL: the key is deleted. One thread at a time may make and link. */

@@ -2,8 +2,12 @@
 
 #include <assert.h>
 
+#include "base/duration.h"
 #include "base/must.h"
 #include "engine_front.h"
+
+#define HOLD_NS (5 * SECOND)
+enum { HELD_BYTES_MIN = 2 << 20 };
 
 static struct write_back_table *share(struct write_back_table *table)
 {
@@ -23,6 +27,7 @@ static void release(struct write_back *w, struct write_back_table *table)
 
 err_t write_back_open(struct write_back *w, struct env *env, uint64_t last, struct err *e)
 {
+    w->env = env;
     w->last = w->drained = last;
     return env_lock_new(env, &w->lock, e);
 }
@@ -36,11 +41,17 @@ void write_back_close(struct write_back *w)
 
 /* ---- Drains. The static functions need the lock. ---- */
 
+static bool is_held(const struct write_back *w)
+{
+    return w->held_until != 0 && env_now(w->env) < w->held_until;
+}
+
 static enum engine_backlog backlog_of(const struct write_back *w)
 {
     if (w->active == NULL && w->frozen == NULL)
         return ENGINE_BACKLOG_NONE;
-    if ((w->frozen != NULL && w->is_full) || w->waiting_bytes >= WRITE_BACK_TABLES * w->bytes_max)
+    if ((w->frozen != NULL && w->is_full) ||
+        (w->waiting_bytes >= WRITE_BACK_TABLES * w->bytes_max && !is_held(w)))
         return ENGINE_BACKLOG_FULL;
     return w->frozen != NULL ? ENGINE_BACKLOG_DUE : ENGINE_BACKLOG_SOME;
 }
@@ -62,6 +73,7 @@ static void freeze(struct write_back *w)
     w->frozen = w->active;
     w->active = NULL;
     w->is_full = false;
+    w->held_until = 0;
     w->freezes++;
     announce_change(w);
 }
@@ -92,15 +104,17 @@ static void drain_frozen(struct write_back *w)
     env_lock_enter(w->lock);
 }
 
-static err_t drain_up_to(struct write_back *w, uint64_t n, struct err *e)
+static err_t drain_up_to(struct write_back *w, uint64_t n, bool may_hold, struct err *e)
 {
     while (w->failure.code == ERR_OK && w->drained < n && !w->is_paused) {
         if (w->is_draining || (w->frozen == NULL && w->is_writing))
             (void)env_lock_wait(w->lock, UINT64_MAX);
-        else if (w->frozen == NULL)
-            freeze(w);
-        else
+        else if (w->frozen != NULL)
             drain_frozen(w);
+        else if (may_hold && is_held(w))
+            break;
+        else
+            freeze(w);
     }
     return w->failure.code == ERR_OK ? ERR_OK : err_set(e, w->failure.code, "%s", w->failure.msg);
 }
@@ -109,7 +123,7 @@ err_t write_back_drain(struct write_back *w, uint64_t n, struct err *e)
 {
     assert(n <= w->last);
     env_lock_enter(w->lock);
-    err_t rc = drain_up_to(w, n, e);
+    err_t rc = drain_up_to(w, n, /* may_hold */ false, e);
     if (rc == ERR_OK && w->drained < n)
         rc = err_set(e, ERR_DISK_FULL, "the engine is paused: a flush has found no room");
     env_lock_leave(w->lock);
@@ -119,7 +133,7 @@ err_t write_back_drain(struct write_back *w, uint64_t n, struct err *e)
 err_t write_back_drain_oldest(struct write_back *w, struct err *e)
 {
     env_lock_enter(w->lock);
-    err_t rc = drain_up_to(w, last_of_oldest(w), e);
+    err_t rc = drain_up_to(w, last_of_oldest(w), /* may_hold */ true, e);
     env_lock_leave(w->lock);
     return rc;
 }
@@ -130,9 +144,9 @@ err_t write_back_begin(struct write_back *w, uint64_t n, struct err *e)
 {
     assert(n == w->last + 1);
     env_lock_enter(w->lock);
-    err_t rc = drain_up_to(w, /* n: only looks for a failure */ 0, e);
+    err_t rc = drain_up_to(w, /* n: only looks for a failure */ 0, /* may_hold */ false, e);
     while (rc == ERR_OK && w->backlog == ENGINE_BACKLOG_FULL && !w->is_paused)
-        rc = drain_up_to(w, last_of_oldest(w), e);
+        rc = drain_up_to(w, last_of_oldest(w), /* may_hold */ false, e);
     if (rc == ERR_OK && w->is_full && w->frozen == NULL)
         freeze(w);
     if (rc == ERR_OK && w->active == NULL) {
@@ -158,14 +172,17 @@ void write_back_put(struct write_back *w, enum engine_family family, struct byte
 void write_back_end(struct write_back *w)
 {
     struct write_back_table *table = w->active;
-    uint64_t bytes = row_tree_bytes(table->rows);
+    uint64_t bytes = row_tree_bytes(table->rows), replaced = row_tree_replaced_bytes(table->rows);
     disk_account_applied(w->account, bytes - table->bytes);
     w->bytes += bytes - table->bytes;
     w->waiting_bytes += bytes - table->bytes;
     table->bytes = bytes;
+    bool fits = bytes - replaced < HELD_BYTES_MIN || disk_account_can_flush(w->account, replaced);
     env_lock_enter(w->lock);
     table->last = ++w->last;
-    w->is_full = bytes >= w->bytes_max;
+    if (fits || w->held_until == 0)
+        w->held_until = fits ? 0 : env_now(w->env) + HOLD_NS;
+    w->is_full = bytes >= w->bytes_max && !is_held(w);
     w->is_writing = false;
     announce_change(w);
     env_lock_leave(w->lock);

@@ -11,6 +11,8 @@
  *    frozen table already, which changes nothing. They must not have later batches: see write_back_view_is_late().
  * 4. A write that finds the active table full and the frozen one still there drains that, or waits for its drain. It
  *    does the same while a large batch takes the room of both tables.
+ * 5. A large table that the disk has no room for stays active for some seconds, in case its rows are replaced. A delete
+ *    over regions first locks its keys, which rewrites their values, and no leader can foresee the size of these.
  *
  * Threads as in engine.h. */
 #pragma once
@@ -29,7 +31,8 @@ struct write_back_table {
 struct write_back {
     const struct engine_back *back;
     struct engine *engine;
-    uint64_t bytes_max;               /* from which on a table is full */
+    uint64_t bytes_max; /* from which on a table is full */
+    struct env *env;
     void (*before_drain)(void *user); /* may be NULL; set it before the first batch */
     void *user;
     struct disk_account *account; /* the same */
@@ -37,6 +40,7 @@ struct write_back {
     struct write_back_table *active, *frozen; /* NULL: empty */
     bool is_full, is_writing, is_draining;    /* the first two: of `active` */
     uint64_t drained;                         /* the last batch that the engine has */
+    uint64_t held_until;                      /* env_now() at which rule 5 ends; 0: `active` fits */
     struct err failure;                       /* of a drain; none follows */
     _Atomic bool
         is_paused; /* by the engine, for good: no drain begins, and `active` has no limit */
@@ -59,7 +63,7 @@ void write_back_end(struct write_back *w);
 
 /* Returns when the engine has the batches up to `n`, which is at most `last`. ERR_DISK_FULL also if it is paused. */
 MUST_USE err_t write_back_drain(struct write_back *w, uint64_t n, struct err *e);
-/* Drains only the older table. A pause is no error. */
+/* Drains only the older table, unless rule 5 holds it. A pause is no error. */
 MUST_USE err_t write_back_drain_oldest(struct write_back *w, struct err *e);
 
 /* As in struct engine_ops. */

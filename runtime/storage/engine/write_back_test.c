@@ -1,6 +1,7 @@
 /* The tables in front of the memory engine, against a model, with drains at any moment. */
 #include "storage/engine_mem.h"
 
+#include "base/duration.h"
 #include "base/must.h"
 #include "base/prng.h"
 #include "base/test.h"
@@ -306,6 +307,43 @@ TEST(failed_drain_keeps_its_rows_and_stops_all_writes)
         check_get(i);
     engine_mem.close(t.engine);
     open_engine(/* memory_bytes */ 1 << 20);
+    finish();
+}
+
+static void put_values(unsigned first, unsigned count, size_t bytes)
+{
+    struct engine_batch *batch = engine_mem.batch_new(t.engine);
+    uint8_t *value = must_calloc(1, bytes);
+    for (unsigned i = first; i < first + count; i++)
+        engine_mem.put(batch, ENGINE_DEFAULT, t.keys[i], bytes_from(value, bytes));
+    must(engine_mem.write(t.engine, batch, ++t.last, NULL));
+    engine_mem.batch_free(batch);
+    free(value);
+}
+
+TEST(rows_without_room_wait_some_seconds_to_be_replaced)
+{
+    enum { MIB = 1 << 20 };
+    struct disk_account account = { .total = 100 * MIB, .available = 5 * MIB };
+    begin(5, /* memory_bytes */ MIB);
+    struct write_back *tables = &((struct engine_front *)t.engine)->tables;
+    tables->account = &account;
+    put_values(0, 4, MIB);
+    put_values(4, 4, MIB);
+    must(engine_mem.drain(t.engine, NULL));
+    put_values(0, 4, 1);
+    must(engine_mem.drain(t.engine, NULL));
+    CHECK_EQ(tables->drained, 0);
+    put_values(4, 4, 1);
+    must(engine_mem.drain(t.engine, NULL));
+    CHECK_EQ(tables->drained, 4);
+
+    put_values(0, 4, MIB);
+    must(engine_mem.drain(t.engine, NULL));
+    CHECK_EQ(tables->drained, 4);
+    sim_world_run_for(t.world, 6 * SECOND);
+    must(engine_mem.drain(t.engine, NULL));
+    CHECK_EQ(tables->drained, 5);
     finish();
 }
 
