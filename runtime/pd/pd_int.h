@@ -48,7 +48,7 @@ struct pd_save {
 
 /* Versions of the cluster (version.h). */
 struct pd_versions {
-    uint32_t saved;   /* in force: the floor, or a later one whose row is durable */
+    uint32_t saved;   /* in force: the floor, a new cluster's first one, or that of a durable row */
     uint32_t writing; /* that of the row, once the write under way has ended; 0: there is no row */
     /* the lowest min_version of all stores, which the next write saves; at least `saved` */
     uint32_t next;

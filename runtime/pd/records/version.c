@@ -82,7 +82,7 @@ static void version_loaded(struct pd *pd)
 {
     bool is_new = pd->version.writing == 0 && pd->stores.count == 0;
     if (is_new && pd->config.min_version > pd->version.next)
-        pd->version.next = pd->config.min_version;
+        pd->version.saved = pd->version.next = pd->config.min_version;
     if (!is_new && pd->version.writing < PD_VERSION_FLOOR && pd->system.each_namespace != NULL)
         pd->system.each_namespace(pd->system.self, assume_batched, pd);
 }

@@ -174,6 +174,7 @@ TEST(pd_version_of_a_new_cluster_is_that_of_its_first_leader)
         r->config.min_version = r->min_version = version;
         r->stores[2].up = false;
         fixture_start(r);
+        CHECK_EQ(pd_version(r->pd), version); /* before any heartbeat or write */
         fixture_run(r, 2 * SECOND);
         CHECK_EQ(pd_version(r->pd), version);
         /* only a new cluster follows its leader */
