@@ -31,8 +31,7 @@ static struct target target_from(const struct backup_namespace *source, const st
         for (t.slots.bits = 0; t.slots.bits < SLOTS_BITS_MAX &&
                                1u << t.slots.bits < value_get_u64(given, "slots", 1);)
             t.slots.bits++;
-    if (!value_get_bool(given, "lacks_late_slots", false))
-        t.late_bits = late_slots_bits(&t.mode);
+    t.late_bits = late_slots_bits(&t.mode);
     return t;
 }
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests this version beside the program of release 0.7, in a cluster that was never finalized (data/README.md):
-#   - A store is refused, and the released program opens it again. No store joins, and a gateway waits.
+#   - A store is refused, and the released program opens it again. No store joins, nothing is restored, and a
+#     gateway waits.
 #   - The first way forward: after `cluster finalize` the gateway serves, and a store is upgraded and goes back.
 #   - The second: a store that is forgotten during the full stop is cut off, and catches up after its own migration.
 #   - A founder with the released program is refused by those of this version, and takes part once it is upgraded.
@@ -35,6 +36,7 @@ until_does at c1 kv put k before
 run 3 env -C "$nodes" "$f" start --config c3.lua && errs 'Nothing was changed'
 new_node store 20801 store
 run 3 env -C "$nodes" "$f" init --config store.lua && errs 'needs cluster version 7'
+run 1 at c1 restore "$data/0.2/full.backup" -n default --as copy && errs 'needs cluster version 7'
 new_node gateway 20802 gateway
 start_nodes gateway
 f=$released start_nodes c3

@@ -18,7 +18,7 @@ local records = require 'lib.rules.records'
 local stamps = require 'repository.stamps'
 local targets = require 'restore.targets'
 
-local PAUSE_VERSION, LOCK_VERSION = 6, 8 -- of the cluster
+local FLOOR_VERSION, LOCK_VERSION = 7, 8 -- of the cluster
 local TAKE_OVER_MS = 2000 -- a restore that runs reads the mark every second
 
 ---@class restore.Head: repository.Head
@@ -59,12 +59,10 @@ end
 ---@param r restore.Run
 ---@param target restore.Target
 local function check_version(r, target)
-  local advice = 'upgrade all stores and run flotilla cluster finalize'
-  if target.source.cluster_version > r.version then
-    cli.fail(cli.NO, 'the rows of "%s" need cluster version %d: %s', target.source.name, target.source.cluster_version, advice)
-  elseif target.still_ms and r.version < PAUSE_VERSION then
-    cli.fail(cli.NO, 'pausing "%s" needs cluster version %d: %s', target.name, PAUSE_VERSION, advice)
-  end
+  local needed = math.max(target.source.cluster_version, FLOOR_VERSION)
+  if needed <= r.version then return end
+  cli.fail(cli.NO, 'restoring "%s" needs cluster version %d: upgrade all stores and run flotilla cluster finalize',
+    target.source.name, needed)
 end
 
 --- Returns the ids of the namespaces that have all rows, if the mark says that an earlier attempt has written them.
@@ -120,7 +118,7 @@ local function look(r)
       if existing and written and not own then
         own, target.fills, target.has_final_name = existing, nil, true
       elseif existing then
-        targets.check_fill(target, own ~= nil, not r.given.namespace, r.version)
+        targets.check_fill(target, own ~= nil, not r.given.namespace)
       end
       if own then target.id, target.is_continued = own.id, true end
     end
@@ -221,7 +219,7 @@ local function write_rows(r)
     local source = target.source
     namespaces[i] = {
       id = source.id, name = target.name, mode = source.mode, ['function'] = source['function'], target = targets.id_of_rows(target),
-      new_mode = target.mode.text, lacks_late_slots = not target.is_late, fills = target.fills ~= nil,
+      new_mode = target.mode.text, fills = target.fills ~= nil,
       slots = target.fills and target.fills.slots, gets_no_rows = target.gets_no_rows or r.is_all_written,
       warns_of_timers = source.app ~= '' and not target.still_ms, has_records = records.OF_HTTP[source.name],
     }

@@ -19,7 +19,7 @@ local records = require 'lib.rules.records'
 local targets = {}
 
 local DEFAULT_ID = 1
-local FILL_VERSION, LATE_SLOTS_VERSION, ORIGIN_VERSION = 3, 3, 8 -- of the cluster
+local ORIGIN_VERSION = 8 -- of the cluster
 local DROP_HINT = '. If it was dropped, restore from a repository with --at and an earlier time, which `flotilla backup changes '
   .. '--event drop` finds'
 
@@ -37,7 +37,6 @@ local DROP_HINT = '. If it was dropped, restore from a repository with --at and 
 ---@field origin string?            the namespaces whose hard rules hold for it too
 ---@field has_origin boolean?       the cluster stores that with the namespace
 ---@field outdated table?           the namespace of an earlier attempt, which lacks the origin
----@field is_late boolean?          it uses late slots
 ---@field generation integer
 ---@field id integer?               of the namespace with the temporary name, or of "default"; nil: it is not created yet
 ---@field is_continued boolean?     an earlier attempt has created that
@@ -66,7 +65,7 @@ function targets.temporary_name(target, generation)
   generation = generation or target.generation
   local words = { target.backup_id, target.source.id, target.name }
   words[#words + 1] = target.mode.text ~= target.source.mode and target.mode.text or nil -- no attempt continues one with other buckets
-  words[#words + 1] = target.is_late and 'late' or nil
+  words[#words + 1] = target.mode.has_late_slots and 'late' or nil
   words[#words + 1] = target.fills and 'into ' .. target.fills.id or generation > 0 and generation or nil
   return ('restoring-%s-%s'):format(target.name:sub(1, 45), hex.encode(native.hash(table.concat(words, ' ')):sub(1, 4)))
 end
@@ -106,7 +105,6 @@ end
 ---@param present table<string, table>  the rows of namespace.list by their names
 ---@param version integer  of the cluster
 function targets.find_generation(target, present, version)
-  target.is_late = version >= LATE_SLOTS_VERSION and target.mode.has_late_slots
   while present[targets.temporary_name(target, target.generation + 1)] do target.generation = target.generation + 1 end
   target.has_origin = target.origin ~= nil and version >= ORIGIN_VERSION
   local last = present[targets.temporary_name(target)]
@@ -143,17 +141,15 @@ end
 ---@param target restore.Target
 ---@param is_continued boolean
 ---@param is_whole boolean  all namespaces are restored
----@param version integer
-function targets.check_fill(target, is_continued, is_whole, version)
+function targets.check_fill(target, is_continued, is_whole)
   target.gets_no_rows = is_whole and records.OF_HTTP[target.name] -- nodes make these, also right after they were dropped
   if target.gets_no_rows then
     return cli.warn('the namespace "%s" exists, and keeps its own rows', target.name)
   end
   local obstacle = find_obstacle(target, is_continued)
-  if not obstacle and version >= FILL_VERSION then return end
-  cli.fail(cli.NO, 'the namespace "%s" exists and %s: %s, or restore under another name, with --namespace %s --as NEW', target.name,
-    obstacle or "the cluster's version cannot restore into it",
-    obstacle and 'drop it first (flotilla namespace drop)' or 'upgrade all stores and run flotilla cluster finalize', target.source.name)
+  if not obstacle then return end
+  cli.fail(cli.NO, 'the namespace "%s" exists and %s: drop it first (flotilla namespace drop), or restore under another name, with '
+    .. '--namespace %s --as NEW', target.name, obstacle, target.source.name)
 end
 
 -- ---- Changes ----
