@@ -41,15 +41,11 @@ local function first_line(text) return text:match '^[^\n]*' end
 
 -- ---- This node ----
 
---- Says that the PD leader does not answer, or runs a version that does not know the page.
+--- Says that the PD leader does not answer.
 ---@param add kv.AddAlert
 ---@param node table
 ---@param age_ms number?  of what the node knows of the cluster
 local function check_pd_leader(add, node, age_ms)
-  if node.pd_too_old then
-    return add('note', ('Store %s, the PD leader, runs an earlier version without this page.'):format(tostring(node.pd_leader or 0)),
-      'Upgrade it too. Until then, the stores as it sees them:', 'store list')
-  end
   local cut_off = {}
   for _, store in ipairs(node.stores or {}) do
     if store.connected == false then cut_off[#cut_off + 1] = ('store %s (%s)'):format(tostring(store.id), store.address or '') end

@@ -13,7 +13,6 @@
 #include "proto/pdpb.h"
 #include "dispatcher/dispatcher.h"
 #include "node_int.h"
-#include "pd/version.h"
 
 struct node_pd_requests {
     struct node *node;
@@ -68,8 +67,6 @@ static void handle_join(void *user, const struct node_call *call)
     uint64_t id = m != NULL ? m->store_id : 0;
     err_t rc = m == NULL ? err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed")
                          : node_check_peer(n, call->request->caller->peer, /* is_node */ true, &e);
-    if (rc == ERR_OK && m->needs_version != 0)
-        rc = pd_check_version(n->pd, m->needs_version, &e);
     if (rc == ERR_OK && id == 0)
         rc = config_founding_allows_others(&n->config, &e);
     /* A store that already has an id requests only the list of stores, which any store can send. */

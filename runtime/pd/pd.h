@@ -114,8 +114,7 @@ MUST_USE err_t pd_token_use(struct pd *pd, const struct digest *secret_hash,
 
 struct pd_revocation;
 /* Revokes one certificate, or all certificates with one common name. The change is durable after pd_wait().
- * ERR_NOT_LEADER; ERR_UPGRADE_REQUIRED: a store of an earlier version would still accept the certificate;
- * ERR_SERVER_IS_BUSY: try again soon; ERR_RESOURCE_EXHAUSTED: there are too many revocations. */
+ * ERR_NOT_LEADER; ERR_RESOURCE_EXHAUSTED, ERR_UPGRADE_REQUIRED: there are too many revocations. */
 MUST_USE err_t pd_revoke(struct pd *pd, const struct pd_revocation *one, struct err *e);
 /* Takes a revocation back. ERR_NOT_LEADER, ERR_NOT_FOUND. */
 MUST_USE err_t pd_unrevoke(struct pd *pd, const struct pd_revocation *one, struct err *e);

@@ -27,8 +27,8 @@ void node_store_check_free(struct node_store_check *w); /* NULL is allowed */
  * ERR_FAILED_PRECONDITION: it belongs to another founding; ERR_INVALID_ARGUMENT: the hello is malformed. */
 MUST_USE err_t node_store_check_hello(struct node_store_check *w,
                                       const struct net_store_hello *hello, struct err *e);
-/* Checks the list of stores in a response to a heartbeat or a join. Nodes of earlier versions accept the hellos of
- * another founding, and would send its list. ERR_FAILED_PRECONDITION: they have. */
+/* Checks the list of stores in a response to a heartbeat or a join. ERR_FAILED_PRECONDITION: it is that of another
+ * founding. */
 MUST_USE err_t node_store_check_list(struct node_store_check *w, struct bytes response,
                                      struct err *e);
 /* Appends the data directories that this node knows, for its hellos. */

@@ -52,7 +52,6 @@ static bool parse_parts(struct bytes text, struct buf *ret)
  * long text is cut off and ends with "...". */
 static void append_visible(struct buf *ret, struct bytes key)
 {
-    char code[8];
     size_t end = ret->len + TEXT_MAX;
     if (key.len > 0) {
         struct bytes first = bytes_from(key.data, key.len < TEXT_MAX ? key.len : TEXT_MAX);
@@ -70,8 +69,7 @@ static void append_visible(struct buf *ret, struct bytes key)
             must_append(ret, bytes_from(key.data, len));
         } else {
             len = 1;
-            snprintf(code, sizeof code, "\\x%02x", key.data[0]);
-            must_append(ret, BYTES(code));
+            must_printf(ret, "\\x%02x", key.data[0]);
         }
         key = bytes_from(key.data + len, key.len - len);
     }
