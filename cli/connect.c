@@ -10,6 +10,7 @@
 #include "base/must.h"
 #include "base/value.h"
 #include "cli.h"
+#include "client/call.h"
 #include "password.h"
 #include "progress.h"
 
@@ -164,9 +165,10 @@ int cli_connect(struct cli *cli)
         rc = flotilla_open(&options, &cli->db, &error);
     while (rc != FLOTILLA_OK && tries_again(cli, &outage, &error));
     explicit_bzero(password, sizeof password);
+    if (rc == FLOTILLA_OK && cli->command != NULL && cli_given(cli, "bypass-indexes") != NULL)
+        flotilla_bypass_indexes(cli->db);
     if (rc == FLOTILLA_OK)
         return CLI_OK;
-    cli->db = NULL;
     code = rc == FLOTILLA_INVALID_ARGUMENT                                  ? CLI_USAGE
            : rc == FLOTILLA_UNAVAILABLE || rc == FLOTILLA_DEADLINE_EXCEEDED ? CLI_UNREACHABLE
                                                                             : CLI_FAILED;

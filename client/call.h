@@ -22,6 +22,9 @@ int flotilla_request_near(struct flotilla *db, uint32_t ns, struct flotilla_byte
                           uint16_t method, struct flotilla_bytes body, uint32_t timeout_ms,
                           flotilla_answered *done, void *user, struct flotilla_error *error);
 
+/* Lets the later batches and transactions of the handle change the keys of tables with indexes. */
+void flotilla_bypass_indexes(struct flotilla *db);
+
 /* flotilla_cas_scan() for a namespace of the mode txn, whose rows also have their expiry and lease. */
 int flotilla_scan_items(struct flotilla *db, uint32_t ns, const struct flotilla_range *range,
                         struct flotilla_scan **ret, struct flotilla_error *error);

@@ -276,6 +276,7 @@ struct flotilla {
     uint32_t connect_ms; /* 0: the default, which depends on the server */
     uint32_t stale_ms;   /* reads may be this old; 0: reads are linearizable */
     uint64_t read_at;    /* reads see at least every write up to this stamp; 0: not set */
+    bool bypasses_indexes;
     /* the newest stamp from responses and flotilla_set_seen(); later writes get greater ones */
     uint64_t seen_stamp;
     bool once_enabled; /* exactly-once writes are on */

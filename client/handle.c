@@ -8,6 +8,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "call.h"
 #include "environment.h"
 #include "fiber.h"
 #include "keeper.h"
@@ -360,6 +361,11 @@ void flotilla_set_at_least(struct flotilla *f, uint64_t stamp)
 void flotilla_set_at(struct flotilla *f, uint64_t stamp)
 {
     flotilla_set_at_least(f, stamp);
+}
+
+void flotilla_bypass_indexes(struct flotilla *f)
+{
+    f->bypasses_indexes = true;
 }
 
 bool flotilla_set_trace(struct flotilla *f, const char *traceparent)

@@ -86,12 +86,14 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
  * region and its epoch; id 0: not known. */
 static void put_context(const struct flotilla *f, struct client_op *op, struct client_epoch region)
 {
-    bool may_be_stale = client_op_may_be_stale(op);
+    bool may_be_stale = client_op_may_be_stale(op),
+         bypasses = f->bypasses_indexes && (op->method == NET_BATCH || op->method == NET_TXN);
     uint64_t seen = client_op_writes_keys(op) ? f->seen_stamp : 0,
              stale_ms = may_be_stale ? op->stale_ms : 0, at_stamp = may_be_stale ? op->read_at : 0;
     size_t size = pb_u64_size(PB_CONTEXT_HLC, seen) + pb_u64_size(PB_CONTEXT_STALE_MS, stale_ms) +
                   pb_u64_size(PB_CONTEXT_AT, at_stamp) +
-                  pb_u64_size(PB_CONTEXT_CONTINUES_BATCH, client_continues_batch(op));
+                  pb_u64_size(PB_CONTEXT_CONTINUES_BATCH, client_continues_batch(op)) +
+                  pb_u64_size(PB_CONTEXT_BYPASSES_INDEXES, bypasses);
     /* Only for a single write: a batch has its sequence numbers in the contexts of its commands. */
     bool exactly_once = op->once.seq != 0 && op->keys != CLIENT_KEYS_MANY;
     /* Sent as `answered`: tells the server that the client has the results of all writes with a lower number. */
@@ -128,6 +130,7 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     pb_put_u64(&at, PB_CONTEXT_STALE_MS, stale_ms);
     pb_put_u64(&at, PB_CONTEXT_AT, at_stamp);
     pb_put_u64(&at, PB_CONTEXT_CONTINUES_BATCH, client_continues_batch(op));
+    pb_put_u64(&at, PB_CONTEXT_BYPASSES_INDEXES, bypasses);
     if (exactly_once) {
         pb_put_fixed64(&at, PB_CONTEXT_CLIENT_ID, op->once.client);
         pb_put_fixed64(&at, PB_CONTEXT_SEQ, op->once.seq);

@@ -5,6 +5,7 @@ return require('flotilla.tables').define {
     indexes = {
       by_email = { 'email', unique = true }, by_city = { 'city' },
     },
+    plain_writes = true, -- for table_by_hand
   },
   orders = {
     key = { 'id' }, fields = { id = 'integer', customer = 'integer', total = 'integer' },

@@ -4,28 +4,11 @@
 
 #include "base/msgpack.h"
 #include "base/must.h"
+#include "base/table_keys.h"
 #include "client/call.h"
 
-/* A part of a key that is text, such as a name, is TEXT_TAG, the text, 00 01 (base/key_parts.h). */
-enum { TEXT_TAG = 0xB0 };
-static const char states[] = "\xB0.tables\x00\x01\xB0"; /* a table's name follows */
+static const char states[] = TABLE_KEYS_STATES;
 enum { STATES_LEN = sizeof states - 1 };
-
-static bool is_state(struct bytes key)
-{
-    return bytes_starts_with(key, bytes_from(states, STATES_LEN));
-}
-
-/* Returns the name of the table that a key would belong to. A table's name has neither a dot nor a zero byte. */
-static struct bytes table_of(struct bytes key)
-{
-    size_t start = is_state(key) ? STATES_LEN - 1 : 0, end = start + 1;
-    if (key.len <= start || key.data[start] != TEXT_TAG)
-        return BYTES("");
-    while (end < key.len && key.data[end] != '.' && key.data[end] != 0)
-        end++;
-    return bytes_from(key.data + start + 1, end - start - 1);
-}
 
 struct bytes indexed_find_field(struct bytes in, const char *field)
 {
@@ -55,7 +38,7 @@ bool indexed_mark_loaded(struct bytes key, struct bytes value, struct buf *out)
     struct msgpack_writer w = { .out = out };
     struct msgpack_token map;
     struct bytes pairs = value;
-    if (!is_state(key) || !has_indexes(value) || !msgpack_next(&pairs, &map) ||
+    if (!table_keys_is_state(key) || !has_indexes(value) || !msgpack_next(&pairs, &map) ||
         map.kind != MSGPACK_MAP)
         return false;
     bool is_marked = indexed_find_field(value, "is_loaded").len > 0;
@@ -86,7 +69,7 @@ static err_t read_tables(struct indexed *x, struct cli *cli, struct err *e)
             continue;
         must_grow(x->tables, x->cap, x->count + 1);
         x->tables[x->count] = (struct buf){ 0 };
-        must_append(&x->tables[x->count++], table_of(bytes_from(row.key.data, row.key.len)));
+        must_append(&x->tables[x->count++], table_keys_name(bytes_from(row.key.data, row.key.len)));
     }
     flotilla_scan_close(scan);
     x->is_read = error.code == FLOTILLA_OK || error.code == FLOTILLA_MODE_MISMATCH ||
@@ -111,7 +94,7 @@ static err_t refuse(const struct buf *table, struct err *e)
 
 err_t indexed_check(struct indexed *x, struct cli *cli, struct bytes key, struct err *e)
 {
-    struct bytes name = table_of(key);
+    struct bytes name = table_keys_name(key);
     err_t rc = name.len > 0 ? read_tables(x, cli, e) : ERR_OK;
     for (size_t i = 0; name.len > 0 && rc == ERR_OK && i < x->count; i++)
         if (bytes_equal(buf_bytes(&x->tables[i]), name))

@@ -1,9 +1,6 @@
-/* The keys of a namespace that belong to tables with indexes (docs/reference/tables.md, "Storage"). A plain write of
- * such a key would leave the table's rows and indexes in disagreement.
- *
- *      ('users', ...)            a row
- *      ('users.by_city', ...)    an index entry
- *      ('.tables', 'users')      the table's state */
+/* The keys of a namespace that belong to tables with indexes (base/table_keys.h). A plain write of such a key would
+ * leave the table's rows and indexes in disagreement. The stores refuse it too, but key by key, and only if the app is
+ * strict (script/app_settings.h). */
 #pragma once
 
 #include "base/buf.h"

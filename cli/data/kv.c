@@ -68,6 +68,12 @@ static int read_write_arguments(struct cli *cli, int argc, char **argv, struct k
     return code;
 }
 
+/* Only a batch or a transaction can bypass indexes, so a command then sends its write as one of these. */
+static bool bypasses_indexes(const struct cli *cli)
+{
+    return cli_given(cli, "bypass-indexes") != NULL;
+}
+
 /* Applies the options --stale, --at-least and --at, like at_snapshot(). */
 static int choose_moment(struct cli *cli, uint64_t *snapshot)
 {
@@ -107,7 +113,7 @@ static int run_put(struct cli *cli, int argc, char **argv)
     if (code == CLI_OK &&
         (expiry_is_kept(cli)
              ? flotilla_put_keeping(cli->db, cli->ns, key, value, expiry, NULL, &error)
-         : expiry != NULL
+         : expiry != NULL || bypasses_indexes(cli)
              ? flotilla_put_expiring(cli->db, cli->ns, key, value, expiry, NULL, &error)
              : flotilla_raw_put(cli->db, cli->ns, key, value, &error)) != FLOTILLA_OK)
         code = cli_error(cli, &error);
@@ -279,7 +285,7 @@ static int run_cas(struct cli *cli, int argc, char **argv)
     struct flotilla_expiry room;
     const struct flotilla_expiry *expiry;
     if ((code = expiry_read(cli, &room, &expiry)) == CLI_OK) {
-        int rc = expiry != NULL || expiry_is_kept(cli)
+        int rc = expiry != NULL || expiry_is_kept(cli) || bypasses_indexes(cli)
                      ? flotilla_cas_put_expiring(cli->db, cli->ns, key, expected, value, expiry,
                                                  expiry_is_kept(cli), &version, &current, &error)
                      : flotilla_cas_put(cli->db, cli->ns, key, expected, value, &version, &current,
@@ -433,6 +439,18 @@ static int run_delete_range(struct cli *cli)
     return code;
 }
 
+static int delete_raw(struct cli *cli, struct flotilla_bytes key, struct flotilla_error *error)
+{
+    if (!bypasses_indexes(cli))
+        return flotilla_delete(cli->db, cli->ns, key, error);
+    struct flotilla_txn *tx = NULL;
+    int rc = flotilla_txn_begin(cli->db, cli->ns, &tx, error);
+    if (rc == FLOTILLA_OK && (rc = flotilla_txn_delete(tx, key, error)) == FLOTILLA_OK)
+        rc = flotilla_txn_commit(tx, NULL, error);
+    flotilla_txn_close(tx);
+    return rc;
+}
+
 static int run_delete(struct cli *cli, int argc, char **argv)
 {
     bool has_expect, cas = cli_given(cli, "cas") != NULL;
@@ -449,6 +467,8 @@ static int run_delete(struct cli *cli, int argc, char **argv)
         return has_expect ? cli_usage(cli, "--expect is for a single key") : run_delete_range(cli);
     if (cas && cli_given(cli, "raw") != NULL)
         return cli_usage(cli, "--raw with --cas is for a range");
+    if (cas && bypasses_indexes(cli))
+        return cli_usage(cli, "--bypass-indexes with --cas is for a range: use flotilla txn");
     struct kv_arguments args;
     int code = read_write_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
@@ -456,7 +476,7 @@ static int run_delete(struct cli *cli, int argc, char **argv)
     struct flotilla_error error;
     if (cas)
         code = delete_versioned(cli, &args.key, has_expect ? &expected : NULL);
-    else if (flotilla_delete(cli->db, cli->ns, to_client(&args.key), &error) != FLOTILLA_OK)
+    else if (delete_raw(cli, to_client(&args.key), &error) != FLOTILLA_OK)
         code = cli_error(cli, &error);
     else if (cli_given(cli, "raw") == NULL)
         code = check_none_left(cli, &args.key);

@@ -8,8 +8,6 @@ local VERSION, ABSENT, EXISTS, VALUE, RANGE, UNCHANGED, EXPIRY = 1, 2, 3, 4, 5, 
 local PUT, DELETE, ADD, TOUCH, EXPIRE = 1, 2, 3, 4, 6
 local STAMP_OF_READ = 1 -- as the version of a check
 local ATTEMPTS_MAX, PAGE_ROWS = 100, 1000
-local STATES = '\176.tables\0\1' -- the key ('.tables'); a part that is text begins with \176
-local HAS_INDEXES = '\167indexes[\129-\143\222]' -- in MessagePack: this field is a map that is not empty
 
 ---@alias ConsoleCall fun(name: string, arguments: table): any  host.call for one namespace
 
@@ -239,29 +237,10 @@ end
 ---@param lease ConsoleLease
 function Tx:check_lease(lease) self:check(as_lease(lease).key, { version = lease.token }) end
 
----Raises an error if a write is for a table with indexes (docs/reference/tables.md, "Storage"), as `flotilla kv` does.
----@param tx ConsoleTransaction
-local function refuse_indexed(tx)
-  local is_checked = {}
-  for key in pairs(tx.writes) do
-    local name = (key:sub(1, #STATES) == STATES and key:sub(#STATES + 1) or key):match '^\176([^.%z]+)'
-    if name and not is_checked[name] then
-      is_checked[name] = true
-      local ok, page = pcall(tx.call, 'txn.read', { key = STATES .. '\176' .. name .. '\0\1' })
-      if not ok then error(('a key may be of a table with indexes; if not, use flotilla kv --bypass-indexes: %s'):format(page), 0) end
-      if page.rows[1] and page.rows[1].value:find(HAS_INDEXES) then
-        error(("nothing was written: a key belongs to the table %s, whose indexes a plain write does not update. Use "
-          .. "db:require('tables').%s, or flotilla kv with --bypass-indexes"):format(name, name), 0)
-      end
-    end
-  end
-end
-
 ---Returns the result of txn.commit; nil if a read is outdated. Raises an error if a condition is false.
 ---@param tx ConsoleTransaction
 ---@return table?
 local function commit(tx)
-  refuse_indexed(tx)
   local checks, writes = {}, {}
   for i, read in ipairs(tx.reads) do checks[i] = read end
   for _, condition in ipairs(tx.conditions) do checks[#checks + 1] = condition end

@@ -49,6 +49,18 @@ function native.milliseconds(delay) end
 ---@param ... any
 function native.schedule(tx, key, delay_ms, procedure, ...) end
 
+--- Like tx:put(), which refuses the keys of a table with indexes.
+---@param tx flotilla.Tx
+---@param key string
+---@param value string
+---@param expiry flotilla.TxExpiry?
+function native.put(tx, key, value, expiry) end
+
+--- Like tx:delete(), which refuses them too.
+---@param tx flotilla.Tx
+---@param key string
+function native.delete(tx, key) end
+
 --- Reads the timer of a key.
 ---@param key string
 ---@return string? procedure

@@ -7,6 +7,7 @@
 ---@field key string[] the fields that identify a row
 ---@field fields table<string, flotilla.FieldType> with ?, a field may be missing
 ---@field indexes? table<string, { [integer]: string, unique: boolean? }>
+---@field plain_writes? boolean allow writes that bypass the indexes, such as tx:put()
 
 ---@alias flotilla.Row table<string, any>
 

@@ -48,6 +48,7 @@ add_layer(base
     sign.h
     slab.h
     slots.h late_slots.h
+    table_keys.h
     tally.h
     test.h
     tso.h

@@ -22,7 +22,7 @@ local PROCEDURES = {
 }
 
 local function files(indexes)
-  local all = { ['tables.lua'] = ([[return require('flotilla.tables').define { t = { key = { 'id' },
+  local all = { ['tables.lua'] = ([[return require('flotilla.tables').define { t = { key = { 'id' }, plain_writes = true,
     fields = { id = 'integer', a = 'integer', b = 'integer?' }, indexes = { %s } } }]]):format(indexes) }
   for name, text in pairs(PROCEDURES) do all[name] = text end
   return all

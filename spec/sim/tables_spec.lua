@@ -518,6 +518,22 @@ describe('a change of tables', function()
     assert.equal(3, #on('users.by_city', 'range', { all = true }))
   end)
 
+  it("refuses a procedure's plain writes, unless the table has no index or allows them", function()
+    local KEYS = "local keys = require 'flotilla.keys' local row = keys.encode('users', 1) "
+    local app, on = open()
+    fill(on, 3)
+    for _, write in ipairs {
+      "tx:put(row, '')", "return tx:put(row, '')", 'pcall(tx.delete, tx, row)', 'tx:add(row, 1)', 'tx:touch(row, 5)',
+      'tx:expire(row)', "tx:delete_range { prefix = '' }", "tx:delete(keys.encode('users.by_email', '1@x'))",
+      "tx:put(keys.encode('.tables', 'users'), '')",
+    } do fails('a key belongs to the table "users"', run, app, KEYS .. write) end
+    run(app, KEYS .. "tx:put(keys.encode('users2', 1), '') tx:schedule(row, 5, 'p') tx:cancel(row)")
+    assert.same({}, faults(app))
+    for _, text in ipairs { declare(USERS), declare(USERS .. ', plain_writes = true', BY_EMAIL) } do
+      assert.is_true(run(open(text), KEYS .. 'tx:delete(row)'))
+    end
+  end)
+
   it('finds and repairs what plain writes have done', function()
     local app, on = open()
     fill(on, 3)

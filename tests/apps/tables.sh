@@ -136,6 +136,9 @@ echo "return function(tx)
   tx:put(require('flotilla.keys').encode('users', 350.5), string.char(221, 0, 8, 0, 0) .. ('1'):rep(2 ^ 19))
 end" >"$app/procedures/block.lua"
 run 0 anna app push "$app" -n copy
+run 3 anna call -n copy block && errs 'belongs to the table "users"'
+sed -i "s/key = { 'id' },/& plain_writes = true,/" "$app/tables.lua"
+run 0 anna app push "$app" -n copy
 run 0 anna call -n copy block
 declare_users string "$unique"
 run 0 anna app push "$app" -n copy

@@ -122,11 +122,18 @@ refused kv delete "('.tables', 'users')"
 refused txn put "('other')" v delete "$row"
 for prefix in "('users')" "('users', 'ada')" "('users.by_email')" "('.tables')"; do refused kv delete --prefix "$prefix"; done
 refused kv delete --from "('u')"
-run 1 "$f" console --eval "use('crm'):put(keys.encode('users', 'eve'), 'v')" && errs 'belongs to the table users'
-run 1 "$f" console --eval "use('crm'):delete(keys.encode('.tables', 'users'))" && errs 'belongs to the table users'
+for write in "db:put(keys.encode('users', 'eve'), 'v')" "db:delete(keys.encode('.tables', 'users'))"; do
+    run 1 "$f" console --eval "local db = use 'crm' $write" && errs 'belongs to the table "users"'
+done
 run 0 "$f" console --eval "use('crm'):delete(keys.encode('notes', 'eve'))"
 run 0 "$f" -n crm txn --parts get "$row" put "('users2', 1)" v
 run 0 "$f" -n crm kv delete --parts --prefix "('users2')"
+bypass() { run 0 "$f" -n crm "$@" --parts --bypass-indexes; }
+bypass kv cas "$row" --expect 0 1
+bypass kv put "$row" 2
+bypass kv increment "$row"
+bypass kv delete "$row"
+bypass txn put "$row" v
 run 0 "$f" kv delete -n crm --parts --prefix "('users')" --bypass-indexes
 run 0 "$f" kv delete -n crm --parts --prefix "('users.by_email')" --bypass-indexes
 run 3 "$f" kv load -n crm "$tmp/users"

@@ -1,4 +1,3 @@
--- Give callers only the right `call`: then nobody can bypass the indexes.
 return require('flotilla.tables').define {
   users = {
     key = { 'id' },

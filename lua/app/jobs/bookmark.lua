@@ -30,7 +30,7 @@ function bookmark.take(tx, job, reverse)
   local rest = head and tx:get(head .. '\0')
   job.head = nil
   if not rest then return end
-  tx:delete(head .. '\0')
+  native.delete(tx, head .. '\0')
   local key = job.prefix .. rest
   if reverse and key < job.to then job.to = key end
   if not reverse and key >= job.from then job.from = native.key_after(key) end
@@ -49,7 +49,7 @@ function bookmark.leave(tx, job, reverse, entry)
   local rest, tenant = entry.key:sub(#job.prefix + 1), keys.head(entry.value, 1)
   local head = job.prefix .. (tenant and rest:sub(1, #tenant) == tenant and #job.prefix + #tenant < #entry.key and tenant or '')
   local was_exempt = native.exempt(true)
-  tx:put(head .. '\0', rest, { ttl_ms = KEPT_MS })
+  native.put(tx, head .. '\0', rest, { ttl_ms = KEPT_MS })
   native.exempt(was_exempt)
   job.head, job.key = head, head
   if reverse then job.to = head .. '\255' else job.from = head end

@@ -145,7 +145,7 @@ local function fill(tx, index, row_key, value, beside)
   local rival = is_exclusive and entries.rival(tx, index, key, id)
   if rival then return note_problem(tx, index, entries.duplicate(index, id, rival)) end
   if beside then replaced.make_room(tx, beside, key, id) end
-  tx:put(key, id, entries.expiry(tx, row_key))
+  native.put(tx, key, id, entries.expiry(tx, row_key))
 end
 
 ---@param tx flotilla.Tx
@@ -158,7 +158,7 @@ function changes.do_key(tx, key, value, index, task, beside)
   if task == 'fill' then
     fill(tx, index, key, value, beside)
   elseif (task == 'remove' or not entries.read_row(tx, index, key, value)) and not replaced.needs(tx, beside, key, value) then
-    tx:delete(key)
+    native.delete(tx, key)
   end
 end
 

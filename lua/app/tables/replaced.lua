@@ -109,7 +109,7 @@ function replaced.make_room(tx, all, key, id)
   if not row then return end
   for _, old in ipairs(all) do
     local spare, usual = replaced.keys(old, row, holder)
-    if key == usual and #spare <= entries.KEY_BYTES_MAX then tx:put(spare, holder, entries.expiry(tx, old.rows .. holder)) end
+    if key == usual and #spare <= entries.KEY_BYTES_MAX then native.put(tx, spare, holder, entries.expiry(tx, old.rows .. holder)) end
   end
 end
 
@@ -166,7 +166,7 @@ end
 ---@param id string
 function replaced.delete_entries(tx, all, indexes, row, id)
   local function delete(key)
-    if #key <= entries.KEY_BYTES_MAX and tx:get(key) == id then tx:delete(key) end
+    if #key <= entries.KEY_BYTES_MAX and tx:get(key) == id then native.delete(tx, key) end
   end
   for _, index in ipairs(indexes) do delete((entries.key(index, row, id))) end
   for _, old in ipairs(all) do

@@ -14,6 +14,7 @@ local VALUE_BYTES_MAX = 960 * 1024
 local KEEP, NONE = { keep = true }, {}
 
 local allows, encode, null = fields.allows, keys.encode, json.null
+local put, delete = native.put, native.delete
 
 --- Returns the declared fields of a row.
 ---@param t flotilla.TableSchema
@@ -120,7 +121,7 @@ local function delete_entries(tx, indexes, former, id, old, new)
   for _, index in ipairs(indexes) do
     local key, is_exclusive = entries.key(index, old, id)
     local stays = new and entries.key(index, new, id) == key
-    if not stays and #key <= entries.KEY_BYTES_MAX and (not is_exclusive or tx:get(key) == id) then tx:delete(key) end
+    if not stays and #key <= entries.KEY_BYTES_MAX and (not is_exclusive or tx:get(key) == id) then delete(tx, key) end
   end
 end
 
@@ -136,7 +137,7 @@ local function write(tx, t, id, old, new, expiry)
   if expiry ~= nil and expiry ~= KEEP then check_expiry(t, expiry) end
   local key, value, indexes, former = t.prefix .. id, msgpack.encode(new), state.maintained(tx, t)
   if #value > VALUE_BYTES_MAX then error(('a row of %s has %d bytes: at most %d'):format(t.name, #value, VALUE_BYTES_MAX), 0) end
-  if not indexes[1] and not former then return tx:put(key, value, expiry) end
+  if not indexes[1] and not former then return put(tx, key, value, expiry) end
   local added, its_expiry, is_renewed = {}, expiry_of_entries(tx, key, old, expiry or NONE)
   for i = 1, #indexes do
     local index = indexes[i]
@@ -154,11 +155,11 @@ local function write(tx, t, id, old, new, expiry)
   if violated then raise_duplicate(t, violated.fields, new) end
   if former then replaced.add_spare_keys(former, new, id, added) end
   native.must(function()
-    tx:put(key, value, expiry)
+    put(tx, key, value, expiry)
     if old then delete_entries(tx, indexes, former, id, old, new) end
     for i = 1, #added do
       if former then replaced.make_room(tx, former, added[i], id) end
-      tx:put(added[i], id, its_expiry)
+      put(tx, added[i], id, its_expiry)
     end
   end)
 end
@@ -249,7 +250,7 @@ end
 function rows.remove(tx, t, id, value)
   local old, indexes, former = entries.decode(value) or NONE, state.maintained(tx, t)
   native.must(function()
-    tx:delete(t.prefix .. id)
+    delete(tx, t.prefix .. id)
     delete_entries(tx, indexes, former, id, old, nil)
   end)
   return old

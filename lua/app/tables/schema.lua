@@ -9,6 +9,7 @@ local NAME_BYTES_MAX = 64
 local TABLES_MAX = 100
 local FIELDS_MAX = 1000 -- of all tables together
 local INDEXES_MAX = 100 -- the same: one call settles them all
+local OPTIONAL = { indexes = 'table', plain_writes = 'boolean' } -- the types of these parts of a declaration
 
 ---@class flotilla.TableSchema
 ---@field name string
@@ -18,6 +19,7 @@ local INDEXES_MAX = 100 -- the same: one call settles them all
 ---@field fields table<string, string>   their types
 ---@field names string[]                 of the fields
 ---@field indexes flotilla.IndexSchema[]
+---@field plain_writes? boolean          they may change its keys, although it has indexes
 
 ---@class flotilla.IndexSchema
 ---@field table string
@@ -102,11 +104,13 @@ local function table_of(name, given, methods)
     refuse("declare %s as { key = { 'id' }, fields = { id = 'integer' } }", name)
   end
   for part, value in pairs(given) do
-    if part ~= 'key' and part ~= 'fields' and (part ~= 'indexes' or type(value) ~= 'table') then
-      refuse('%s has only key, fields and a table of indexes, not %s = %s', name, tostring(part), fields.show(value))
+    if part ~= 'key' and part ~= 'fields' and type(value) ~= OPTIONAL[part] then
+      refuse('%s has only key, fields and a table of indexes, and may set plain_writes = true, not %s = %s', name, tostring(part),
+        fields.show(value))
     end
   end
   local t = schema.bare(name)
+  t.plain_writes = given.plain_writes
   for field, kind in pairs(given.fields) do
     check_name(field, 'a field of ' .. name)
     if not fields.allows[kind] then

@@ -49,7 +49,7 @@ function state.load(tx, name) return state.decode(name, tx:get(keys.encode('.tab
 ---@param tx flotilla.Tx
 ---@param name string
 ---@param stored flotilla.TableState
-function state.save(tx, name, stored) tx:put(keys.encode('.tables', name), msgpack.encode(stored)) end
+function state.save(tx, name, stored) native.put(tx, keys.encode('.tables', name), msgpack.encode(stored)) end
 
 ---@type table<string, { value: string?, copied: table?, state: flotilla.TableState }>  the last one of each table
 local decoded = {}

@@ -158,6 +158,12 @@ static err_t check_whole(void *self, uint32_t id, struct err *e)
         ns != NULL ? ns->name : "default", id);
 }
 
+static err_t check_plain(void *self, uint32_t ns, struct bytes key, struct bytes request,
+                         struct err *e)
+{
+    return node_txn_check_plain(((struct node_modes *)self)->self[MODE_TXN], ns, key, request, e);
+}
+
 static bool find_route(void *self, uint32_t ns, struct bytes key, struct kv_route *ret)
 {
     const struct node_modes *m = self;
@@ -191,6 +197,7 @@ struct kv_backend node_backend(struct node_modes *m)
                                 .read_hlc = read_hlc,
                                 .check_namespace = check_namespace,
                                 .check_whole = check_whole,
+                                .check_plain = check_plain,
                                 .find_route = find_route,
                                 .nearest_replica = nearest_replica,
                                 .narrow_route = narrow_route,

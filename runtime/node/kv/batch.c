@@ -100,7 +100,7 @@ static err_t check_namespace(const struct kv_op *op, struct command *c, struct e
         return rc == ERR_OK ? ERR_OK : kv_check_namespace(op->kv, id, e);
     }
     if (!m->from_store)
-        return kv_check_request(op->kv, id, c->key, e);
+        return kv_check_write(op, c, e);
     err_t rc = kv_check_namespace(op->kv, id, e);
     return rc == ERR_MODE_MISMATCH ? ERR_OK : rc;
 }

@@ -106,6 +106,15 @@ err_t kv_check_request(struct kv *kv, uint32_t id, struct bytes key, struct err 
     return kv->backend.check_whole(kv->backend.self, id, e);
 }
 
+err_t kv_check_write(const struct kv_op *op, const struct command *c, struct err *e)
+{
+    const struct kv_backend *b = &op->kv->backend;
+    err_t rc = kv_check_request(op->kv, c->namespace_id, c->key, e);
+    if (rc != ERR_OK || b->check_plain == NULL)
+        return rc;
+    return b->check_plain(b->self, c->namespace_id, c->key, op->call.request->body, e);
+}
+
 err_t kv_decode_context_without_seq(struct bytes in, struct region_context *ret, struct err *e)
 {
     struct pb_field f;
@@ -239,7 +248,7 @@ void kv_handle_write(void *user, const struct node_call *call)
     op->body = call->request->body;
     err_t rc = command_decode(m->kind, op->body, &op->command, &op->error);
     if (rc == ERR_OK)
-        rc = kv_check_request(kv, op->command.namespace_id, op->command.key, &op->error);
+        rc = kv_check_write(op, &op->command, &op->error);
     if (rc != ERR_OK) {
         kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;

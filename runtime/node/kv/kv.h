@@ -44,6 +44,9 @@ struct kv_backend {
     err_t (*check_namespace)(void *self, uint32_t id);
     /* Checks that no restore is filling a namespace. ERR_SERVER_IS_BUSY. May be NULL. */
     err_t (*check_whole)(void *self, uint32_t id, struct err *e);
+    /* Checks that a client's `request` may write this key: node_txn_check_plain(). May be NULL. */
+    err_t (*check_plain)(void *self, uint32_t ns, struct bytes key, struct bytes request,
+                         struct err *e);
     /* Finds the route of a key. False: it is not known on this node. */
     bool (*find_route)(void *self, uint32_t ns, struct bytes key, struct kv_route *ret);
     /* Returns the nearest other store with a replica of the route's region; 0: none is known. May be NULL. */

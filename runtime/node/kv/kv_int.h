@@ -63,6 +63,8 @@ void kv_op_reply(struct kv_op *op, err_t rc);
 MUST_USE err_t kv_check_namespace(struct kv *kv, uint32_t id, struct err *e);
 /* The same for a client's request, which must not see a namespace that is half restored. `key`: empty for a range. */
 MUST_USE err_t kv_check_request(struct kv *kv, uint32_t id, struct bytes key, struct err *e);
+/* The same for a command of a client's write. */
+MUST_USE err_t kv_check_write(const struct kv_op *op, const struct command *c, struct err *e);
 /* Decodes the Context of a batch or a scan: region_id 1, conf_ver 2, version 3, peer_id 4, hlc 5, stale_ms 6, at 7.
  * ERR_INVALID_ARGUMENT: it is malformed, or has a field of an exactly-once write (client_id 8, seq 9, answered 10). A
  * scan writes nothing, and in a batch these fields are in the Context of each command. */

@@ -44,13 +44,16 @@ struct node_apps {
     struct map lessons; /* by namespace: struct lesson */
 };
 
+static const struct node_app *newest_of(const struct entry *x)
+{
+    return x->learned.since != 0 ? &x->learned : &x->app;
+}
+
 /* The newest revision that this store has, for the regions to judge. */
 static struct node_app without_lease(const struct node *n, const struct entry *x, uint32_t ns)
 {
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    struct node_app app = x == NULL               ? (struct node_app){ 0 }
-                          : x->learned.since != 0 ? x->learned
-                                                  : x->app;
+    struct node_app app = x != NULL ? *newest_of(x) : (struct node_app){ 0 };
     app.needs_regions = app.is_as_listed = true;
     for (size_t i = 0; i < m->app_count; i++)
         if (m->apps[i].ns == ns)
@@ -86,6 +89,15 @@ err_t node_apps_find(struct node_apps *apps, uint32_t ns, struct node_app *ret, 
                ? ERR_OK
                : err_set(e, ERR_NOT_FOUND,
                          "the namespace has no app: push one with flotilla app push");
+}
+
+/* As node_txn.check_plain. Plain writes wait for no revision, so the newest one that this store has counts. */
+static err_t check_plain(const void *self, uint32_t ns, struct bytes key, struct err *e)
+{
+    const struct node_apps *apps = self;
+    const struct entry *x = map_get_u64(&apps->by_namespace, ns);
+    const struct script_app_files *files = x != NULL ? newest_of(x)->files : NULL;
+    return files != NULL ? script_app_files_check_plain(files, key, e) : ERR_OK;
 }
 
 /* ---- Following the PD leader ---- */
@@ -385,6 +397,8 @@ struct node_apps *node_apps_new(struct node_txn *t)
     *apps = (struct node_apps){
         .node = n, .timer.fire = fetch_next, .txn = t, .spread = node_spread_new(t)
     };
+    t->check_plain = check_plain;
+    t->apps = apps;
     NODE_CALLS_ADD(&n->calls, methods, apps);
     map_init(&apps->lessons, n->node_id);
     map_init(&apps->by_namespace, n->node_id);

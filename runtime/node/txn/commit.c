@@ -325,6 +325,9 @@ void txn_handle_commit(void *self, const struct node_call *call)
         rc = node_txn_check_namespace(c->txn, r->message->namespace_id, &c->retention_s, &e);
     if (rc == ERR_OK && r->message->n_writes > 0)
         rc = txn_check_writable(c->txn, r->message->namespace_id, &e);
+    for (size_t i = 0; rc == ERR_OK && i < r->message->n_writes; i++)
+        rc = node_txn_check_plain(c->txn, r->message->namespace_id,
+                                  from_pb(r->message->writes[i]->key), call->request->body, &e);
     if (rc == ERR_OK) {
         c->newest = r->message->context->hlc;
         if (r->has_ttl)

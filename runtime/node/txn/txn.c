@@ -6,9 +6,12 @@
 #include "base/container.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "base/pb.h"
 #include "base/restore_mark.h"
+#include "base/table_keys.h"
 #include "cluster/standby.h"
 #include "fan_out.h"
+#include "fields/kvrpc.h"
 #include "queues.h"
 #include "reserve.h"
 
@@ -70,6 +73,26 @@ err_t txn_check_writable(const struct node_txn *t, uint32_t id, struct err *e)
                    "namespace \"%s\" has the mode redis, so only Redis commands write its rows: "
                    "use a client of Redis, such as redis-cli",
                    ns->name);
+}
+
+/* A batch and a transaction have their context in the same field. */
+static bool bypasses_indexes(struct bytes request)
+{
+    struct pb_field f, flag;
+    while (pb_next(&request, &f))
+        while (f.number == PB_KEY_REQUEST_CONTEXT && f.type == PB_BYTES && pb_next(&f.bytes, &flag))
+            if (flag.number == PB_CONTEXT_BYPASSES_INDEXES && flag.type == PB_VARINT)
+                return flag.value != 0;
+    return false;
+}
+
+err_t node_txn_check_plain(const struct node_txn *t, uint32_t ns, struct bytes key,
+                           struct bytes request, struct err *e)
+{
+    if (table_keys_name(key).len == 0 || t->check_plain(t->apps, ns, key, NULL) == ERR_OK ||
+        bypasses_indexes(request))
+        return ERR_OK;
+    return t->check_plain(t->apps, ns, key, e);
 }
 
 err_t txn_check_leases(const struct node_txn *t, const struct command *command, struct err *e)

@@ -31,6 +31,9 @@ struct node_txn {
      * timers are running. */
     bool (*run_timer)(void *procedures, uint32_t ns, struct bytes key);
     void *procedures;
+    /* Set by procedure/: script_app_files_check_plain() for the app of a namespace. */
+    err_t (*check_plain)(const void *apps, uint32_t ns, struct bytes key, struct err *e);
+    const void *apps;
     struct list reservations; /* of reserve.c */
     struct pool admitted;     /* of commit.c: transactions that make attempts, by namespace */
     struct forecast forecast;

@@ -10,6 +10,7 @@
 
 #include "base/duration.h"
 #include "base/must.h"
+#include "base/table_keys.h"
 #include "base/u64.h"
 #include "base/utf8.h"
 #include "policy/lint.h"
@@ -30,6 +31,7 @@ static const char PROCEDURES[] = "procedures/", SUFFIX[] = ".lua";
 struct script_app_files {
     atomic_uint references;
     bool is_strict;
+    struct value guarded; /* see app_settings.h */
     size_t count;
     struct file {
         char *name, *module; /* "lib/stock.lua", "lib.stock" */
@@ -87,6 +89,7 @@ err_t script_app_files_new(const struct value *list, struct script_app_files **r
         must_calloc(1, sizeof *files + list->count * sizeof files->list[0]);
     atomic_init(&files->references, 1);
     files->is_strict = script_app_is_strict(list);
+    script_app_copy_guarded(list, &files->guarded);
     err_t rc = ERR_OK;
     for (size_t i = 0; rc == ERR_OK && i < list->count; i++)
         rc = add_file(files, &list->items[i], e);
@@ -113,7 +116,23 @@ void script_app_files_release(struct script_app_files *files)
         free(files->list[i].module);
         buf_free(&files->list[i].text);
     }
+    value_put_nil(&files->guarded);
     free(files);
+}
+
+err_t script_app_files_check_plain(const struct script_app_files *files, struct bytes key,
+                                   struct err *e)
+{
+    struct bytes table = files->guarded.kind == VALUE_LIST ? table_keys_name(key) : BYTES("");
+    for (size_t i = 0; table.len > 0 && i < files->guarded.count; i++)
+        if (files->guarded.items[i].kind == VALUE_BYTES &&
+            bytes_equal(buf_bytes(&files->guarded.items[i].bytes), table))
+            return err_set(e, ERR_FAILED_PRECONDITION,
+                           "a key belongs to the table \"%.*s\", whose indexes a plain write does "
+                           "not update: use the table's methods, or declare it with "
+                           "plain_writes = true",
+                           (int)table.len, (const char *)table.data);
+    return ERR_OK;
 }
 
 bool script_app_files_have_tables(const struct script_app_files *files)

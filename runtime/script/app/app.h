@@ -63,6 +63,9 @@ struct script_app_files *script_app_files_retain(struct script_app_files *files)
 void script_app_files_release(struct script_app_files *files); /* NULL is allowed, in both */
 
 bool script_app_files_have_tables(const struct script_app_files *files);
+/* ERR_FAILED_PRECONDITION: only the methods of a table may change this key, because the table has indexes. */
+MUST_USE err_t script_app_files_check_plain(const struct script_app_files *files, struct bytes key,
+                                            struct err *e);
 
 struct script_app_budget {
     uint64_t instructions, memory_bytes;

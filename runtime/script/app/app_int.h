@@ -106,6 +106,7 @@ void script_app_library_show(lua_State *L, int index);
 #define SCRIPT_APP_SETTINGS "app.settings.lua" /* no module can have this name */
 void script_app_read_settings(lua_State *L, struct script_app *app, struct bytes text);
 bool script_app_is_strict(const struct value *files);
+void script_app_copy_guarded(const struct value *files, struct value *ret);
 
 /* ---- mistakes.c ---- */
 
@@ -211,6 +212,9 @@ uint64_t script_app_delay_at(lua_State *L, struct script_app *app, int index);
 /* native.schedule(): only the library may schedule its procedures. An app may have the name of a timer's procedure from
  * a caller who lacks the right to them. */
 int script_app_schedule_built_in(lua_State *L);
+/* native.put() and native.delete(): only the library may change the keys of a table with indexes. */
+int script_app_put_built_in(lua_State *L);
+int script_app_delete_built_in(lua_State *L);
 int script_app_exempt(lua_State *L); /* txn_draft_exempt() */
 /* Ends the call with `rc` and the message in app->error. pcall() cannot catch that. */
 void script_app_leave(lua_State *L, struct script_app *app, err_t rc);

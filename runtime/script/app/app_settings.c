@@ -2,6 +2,7 @@
 
 #include "app_int.h"
 #include "base/must.h"
+#include "declared.h"
 #include "policy/sources.h"
 
 enum { SETTINGS_INSTRUCTIONS = 10000 };
@@ -58,6 +59,13 @@ bool script_app_is_strict(const struct value *files)
     return value_get_bool(item_in(files), "is_strict", false);
 }
 
+void script_app_copy_guarded(const struct value *files, struct value *ret)
+{
+    const struct value *names = value_get(item_in(files), "guarded");
+    if (names != NULL)
+        value_put_copy(ret, names);
+}
+
 bool script_app_settings_are_lenient(const struct value *files)
 {
     return files != NULL && !script_app_is_strict(files);
@@ -110,6 +118,17 @@ static void write_item(struct value *files, struct bytes fields, bool is_strict)
     free(text);
 }
 
+static err_t store_guarded(struct value *files, const struct script_app_limits *limits,
+                           struct err *e)
+{
+    struct value names = { 0 };
+    err_t rc = script_app_declared(files, limits, ".guarded_tables", &names, e);
+    if (names.kind == VALUE_LIST && names.count > 0)
+        value_put_copy(value_set(item_in(files), "guarded"), &names);
+    value_put_nil(&names);
+    return rc;
+}
+
 err_t script_app_settings_store(struct value *files, const struct script_app_change *change,
                                 const struct script_app_limits *limits, struct buf *kept,
                                 struct err *e)
@@ -140,5 +159,5 @@ err_t script_app_settings_store(struct value *files, const struct script_app_cha
     if (fields.len > 0 || change->is_push)
         write_item(files, buf_bytes(&fields), change->is_push || script_app_is_strict(files));
     buf_free(&fields);
-    return ERR_OK;
+    return script_app_is_strict(files) ? store_guarded(files, limits, e) : ERR_OK;
 }

@@ -6,6 +6,7 @@
  *   is_generated   true. Otherwise the item is as its author wrote it, and an earlier release has saved it
  *   source         the author's file, if there is one
  *   is_strict      likely mistakes are errors (mistakes.c)
+ *   guarded        in a strict revision, the names of the tables whose keys no plain write may change
  *
  * A setting that the author's file does not name is on at the first push, and later stays as it is. */
 #pragma once

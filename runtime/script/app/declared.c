@@ -1,5 +1,6 @@
 #include "declared.h"
 
+#include "app_int.h"
 #include "base/value_msgpack.h"
 
 static err_t ask(struct script_app *app, const char *procedure, struct value *ret, struct err *e)
@@ -28,7 +29,7 @@ err_t script_app_declared(const struct value *files, const struct script_app_lim
     struct script_app *app = NULL;
     err_t rc = script_app_files_new(files, &loaded, e);
     if (rc == ERR_OK && script_app_files_have_tables(loaded) &&
-        (rc = script_app_open(loaded, limits, &app, e)) == ERR_OK)
+        (rc = script_app_open_checked(loaded, limits, &app, e)) == ERR_OK)
         rc = ask(app, procedure, ret, e);
     script_app_close(app);
     script_app_files_release(loaded);

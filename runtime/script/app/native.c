@@ -298,6 +298,8 @@ void script_app_native_open(lua_State *L)
         { "key_after", l_key_after },
         { "milliseconds", l_milliseconds },
         { "schedule", script_app_schedule_built_in },
+        { "put", script_app_put_built_in },
+        { "delete", script_app_delete_built_in },
         { "timer", l_timer },
         { "sha256", l_sha256 },
         { "hmac_sha256", l_hmac_sha256 },

@@ -124,6 +124,13 @@ static struct bytes changed_key(lua_State *L, struct script_app *app)
     return key;
 }
 
+/* Ends the call if only the methods of a table may change this key. */
+static void check_plain(lua_State *L, struct script_app *app, struct bytes key)
+{
+    if (app->has_tables && script_app_files_check_plain(app->files, key, &app->error) != ERR_OK)
+        script_app_leave(L, app, ERR_CALL_FAILED);
+}
+
 static uint64_t unsigned_at(lua_State *L, int index, const char *what)
 {
     script_integer x;
@@ -422,24 +429,48 @@ static struct txn_expiry expiry_at(lua_State *L, struct script_app *app, int ind
     return expiry;
 }
 
-static int l_put(lua_State *L)
+static int put(lua_State *L, bool is_built_in)
 {
     struct script_app *app = begin_write(L);
     char room[SCRIPT_INTEGER_ROOM];
     struct txn_expiry expiry = expiry_at(L, app, 4, "put");
     struct bytes key = text_at(L, 2, "key"), value = value_at(L, app, 3, room);
     script_app_check_digits(L, app, key, value);
+    if (!is_built_in)
+        check_plain(L, app, key);
     script_limit_charge_bytes(L, value.len);
     raise_unless_ok(L, app, txn_draft_put(draft_of(app), key, value, &expiry, &app->error));
     return 0;
 }
 
-static int l_delete(lua_State *L)
+static int l_put(lua_State *L)
+{
+    return put(L, /* is_built_in */ false);
+}
+
+int script_app_put_built_in(lua_State *L)
+{
+    return put(L, /* is_built_in */ true);
+}
+
+static int delete_key(lua_State *L, bool is_built_in)
 {
     struct script_app *app = begin_write(L);
     struct bytes key = changed_key(L, app);
+    if (!is_built_in)
+        check_plain(L, app, key);
     raise_unless_ok(L, app, txn_draft_delete(draft_of(app), key, &app->error));
     return 0;
+}
+
+static int l_delete(lua_State *L)
+{
+    return delete_key(L, /* is_built_in */ false);
+}
+
+int script_app_delete_built_in(lua_State *L)
+{
+    return delete_key(L, /* is_built_in */ true);
 }
 
 static int l_delete_range(lua_State *L)
@@ -461,6 +492,7 @@ static int l_delete_range(lua_State *L)
     for (size_t i = 0; i < page.count; i++) {
         script_limit_charge(L, METHOD_COST / 4);
         script_app_check_digits(L, app, page.items[i].key, BYTES(""));
+        check_plain(L, app, page.items[i].key);
         err_t rc = txn_draft_delete(draft_of(app), page.items[i].key, &app->error);
         if (rc != ERR_OK) /* pcall() must not leave a part of the range deleted */
             script_app_leave(L, app, rc == ERR_TOO_LARGE ? ERR_CALL_OVER_BUDGET : rc);
@@ -478,6 +510,7 @@ static int l_add(lua_State *L)
 {
     struct script_app *app = begin_write(L);
     struct bytes key = changed_key(L, app);
+    check_plain(L, app, key);
     script_integer delta;
     int64_t sum = 0;
     if (!script_integer_from(L, 3, &delta) || delta > INT64_MAX)
@@ -493,6 +526,7 @@ static int l_expire(lua_State *L)
 {
     struct script_app *app = begin_write(L);
     struct bytes key = changed_key(L, app);
+    check_plain(L, app, key);
     struct txn_expiry expiry = expiry_at(L, app, 3, "expire");
     if (expiry.is_kept)
         script_app_raise(L, "expire replaces the key's expiry: leave out keep");
@@ -504,6 +538,7 @@ static int l_touch(lua_State *L)
 {
     struct script_app *app = begin_write(L);
     struct bytes key = changed_key(L, app);
+    check_plain(L, app, key);
     uint64_t ttl_ms = ttl_at(L, 3);
     raise_unless_ok(L, app, txn_draft_touch(draft_of(app), key, ttl_ms, &app->error));
     return 0;
