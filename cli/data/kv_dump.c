@@ -206,11 +206,11 @@ static struct bytes text_field(struct flotilla_bytes record, const char *name)
 {
     struct msgpack_token text;
     struct bytes field = indexed_find_field(bytes_from(record.data, record.len), name);
-    return msgpack_next(&field, &text) && text.kind == MSGPACK_STR ? text.bytes : BYTES(".");
+    return msgpack_next(&field, &text) && text.kind == MSGPACK_STR ? text.bytes : BYTES("");
 }
 
 /* Fails if the namespace has unfinished jobs. Their records (lua/app/jobs/record.lua) are keys, so whoever can dump the
- * namespace can read them. */
+ * namespace can read them. The build of an index does not count, because a push begins it again. */
 static void refuse_jobs(struct dump *d)
 {
     static const char prefix[] = "\xB0.jobs\x00\x01";
@@ -219,10 +219,12 @@ static void refuse_jobs(struct dump *d)
     uint8_t end[FLOTILLA_KEY_MAX];
     (void)flotilla_range_prefix(&range, flotilla_bytes(prefix, sizeof prefix - 1), end);
     struct flotilla_scan *scan = scan_items(d, &range);
-    while (goes_on(d) && flotilla_scan_next_item(scan, &row, &d->error))
-        if (is_of_app(text_field(row.value, "each")) &&
+    while (goes_on(d) && flotilla_scan_next_item(scan, &row, &d->error)) {
+        struct bytes each = text_field(row.value, "each");
+        if (each.len > 0 && !bytes_equal(each, BYTES(".index_key")) &&
             !bytes_equal(text_field(row.value, "state"), BYTES("done")))
             refuse_pending(d, "unfinished jobs");
+    }
     flotilla_scan_close(scan);
 }
 

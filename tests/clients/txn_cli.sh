@@ -172,6 +172,14 @@ run 0 "$f" kv dump -n crm-copy
 until_does "$f" call -n crm-copy start
 run 3 "$f" kv dump -n crm-copy
 errs 'the app has unfinished jobs'
+# This job is built in. It cannot finish, because its keys are those of a table.
+echo "local users = require('flotilla.keys').encode 'users'
+return function(tx) require('flotilla.jobs').delete_range(tx, 'stuck', { prefix = users, replace = true }) end" \
+    >"$tmp/crm/procedures/start.lua"
+until_does "$f" app push -n crm-copy "$tmp/crm"
+until_does "$f" call -n crm-copy start
+run 3 "$f" kv dump -n crm-copy
+errs 'the app has unfinished jobs'
 
 case_of 'the console changes no tables, because it cannot check their rows'
 run 0 "$f" console --eval "admin.app.rollback { namespace = 'crm' }"
