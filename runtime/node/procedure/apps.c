@@ -91,13 +91,22 @@ err_t node_apps_find(struct node_apps *apps, uint32_t ns, struct node_app *ret, 
                          "the namespace has no app: push one with flotilla app push");
 }
 
-/* As node_txn.check_plain. Plain writes wait for no revision, so the newest one that this store has counts. */
-static err_t check_plain(const void *self, uint32_t ns, struct bytes key, struct err *e)
+/* As node_txn.check_plain. The write waits for the revision that the PD leader has last listed. */
+static err_t check_plain(void *self, uint32_t ns, struct bytes key, struct err *e)
 {
-    const struct node_apps *apps = self;
+    struct node_apps *apps = self;
+    const struct node *n = apps->node;
     const struct entry *x = map_get_u64(&apps->by_namespace, ns);
-    const struct script_app_files *files = x != NULL ? newest_of(x)->files : NULL;
-    return files != NULL ? script_app_files_check_plain(files, key, e) : ERR_OK;
+    if (n->pd == NULL /* bare.h */ || (x == NULL && apps->known_at != 0))
+        return ERR_OK;
+    struct node_app app = without_lease(n, x, ns);
+    if (app.is_as_listed)
+        return app.files != NULL ? script_app_files_check_plain(app.files, key, e) : ERR_OK;
+    node_apps_learn(apps, ns, key);
+    return err_set(e, ERR_SERVER_IS_BUSY,
+                   "store %llu has to fetch the namespace's app, which may have a table with this "
+                   "key: nothing was done, try again",
+                   (unsigned long long)n->node_id);
 }
 
 /* ---- Following the PD leader ---- */

@@ -34,8 +34,8 @@ const struct txn_limits *node_txn_limits(const struct node_txn *t);
  * ERR_SERVER_IS_BUSY: it is not known here yet, or is being restored. */
 MUST_USE err_t node_txn_check_namespace(const struct node_txn *t, uint32_t ns,
                                         uint32_t *retention_s, struct err *e);
-/* Checks that a client may write a key itself. ERR_FAILED_PRECONDITION: it is of a table with indexes, as far as this
- * store has fetched the namespace's app, and the context of the encoded `request` lacks `bypasses_indexes`. */
+/* Checks that a client may write a key itself. ERR_FAILED_PRECONDITION: it is of a table with indexes, and the context
+ * of the encoded `request` lacks `bypasses_indexes`. ERR_SERVER_IS_BUSY: the store has not fetched the app yet. */
 MUST_USE err_t node_txn_check_plain(const struct node_txn *t, uint32_t ns, struct bytes key,
                                     struct bytes request, struct err *e);
 bool node_txn_is_redis(const struct node_txn *t, uint32_t ns);

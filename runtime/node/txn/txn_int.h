@@ -32,8 +32,8 @@ struct node_txn {
     bool (*run_timer)(void *procedures, uint32_t ns, struct bytes key);
     void *procedures;
     /* Set by procedure/: script_app_files_check_plain() for the app of a namespace. */
-    err_t (*check_plain)(const void *apps, uint32_t ns, struct bytes key, struct err *e);
-    const void *apps;
+    err_t (*check_plain)(void *apps, uint32_t ns, struct bytes key, struct err *e);
+    void *apps;
     struct list reservations; /* of reserve.c */
     struct pool admitted;     /* of commit.c: transactions that make attempts, by namespace */
     struct forecast forecast;
