@@ -25,8 +25,7 @@ struct region_snapshots {
     uint64_t fetch_due;          /* env_now() at which the rate limit allows the next fetch */
 };
 
-/* The most parts that a receiver allows after the one that it needs next (raft.hint of REGION_MSG_FETCH). Releases up
- * to 0.4 allow none, and send none. */
+/* The most parts that a receiver allows after the one that it needs next (raft.hint of REGION_MSG_FETCH). */
 enum { REGION_PARTS_AHEAD = 16 };
 /* A part number that no snapshot reaches. A FETCH or a PART with this number only keeps the snapshot alive. */
 enum { REGION_NO_PART = INT32_MAX };

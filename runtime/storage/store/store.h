@@ -68,7 +68,7 @@ struct storage_config {
 };
 
 /* The version of the formats of log, rows and messages between stores. It grows with each change that older programs
- * cannot read. 1: the first release; 2: the second. */
+ * cannot read. releases.txt has that of each release. */
 enum { STORAGE_VERSION = 8 };
 
 struct storage_ident {

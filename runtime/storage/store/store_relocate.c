@@ -8,8 +8,7 @@
  *
  * All unreleased entries of a region are rewritten in one batch, so a crash never leaves only a part of the copy.
  * Regions with few entries share a batch. A region with many entries gets a batch of its own, of up to
- * WAL_BATCH_LARGEST bytes. Programs of the first release take a batch above WAL_BATCH_MAX for damage. So while they may
- * still open the directory, entries that need such a batch are not rewritten. */
+ * WAL_BATCH_LARGEST bytes. */
 #include <stdlib.h>
 
 #include "env/marks.h"
