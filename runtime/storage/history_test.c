@@ -86,6 +86,8 @@ static void end_entry(struct replica *r)
                             .len = (uint32_t)r->entry.len,
                             .type = RAFT_ENT_NORMAL,
                             .data = r->entry.data };
+    must(fixture_append(&r->fixture, REGION, (struct raft_hs){ .term = 1, .commit = r->index },
+                        &ent, 1, NULL));
     must(storage_apply_entry(r->apply, REGION, &ent, /* version */ 1, &slot));
     CHECK_OK(storage_apply_run(r->fixture.store, r->apply, &e), e);
     r->steps = 0;
@@ -269,7 +271,20 @@ TEST(a_range_has_the_history_of_exactly_its_keys)
 
 enum { COUNT = 24, SIZE = 900 << 10 };
 
-/* Deletes large values in one entry, on a disk with this many free bytes. Returns how many are in the history. */
+static void restart_with_free_bytes(struct replica *r, uint64_t bytes)
+{
+    uint64_t available, total;
+    must(storage_flush(r->fixture.store, NULL));
+    storage_apply_free(r->apply);
+    fixture_crash(&r->fixture, SIM_CRASH_KILL);
+    must(env_disk_free(r->fixture.env, r->fixture.config.path, &available, &total, NULL));
+    sim_disk_set_capacity(r->fixture.disk, total - available + bytes);
+    fixture_reopen(&r->fixture);
+    r->apply = storage_apply_new(r->fixture.store);
+}
+
+/* Deletes large values in one entry, on a disk with this many free bytes. Returns how many are in the history. As at a
+ * start, the entry is applied before the first maintenance has measured the disk. */
 static unsigned delete_large_values(uint64_t available, uint64_t *batches)
 {
     struct replica *r = replica_new();
@@ -284,11 +299,8 @@ static unsigned delete_large_values(uint64_t available, uint64_t *batches)
                                   .value = bytes_from(value, SIZE) });
         end_entry(r);
     }
+    restart_with_free_bytes(r, available);
     uint64_t before = r->stamp - 1, batch = apply_number(r->fixture.store->apply);
-    struct disk_account *a = storage_account(r->fixture.store);
-    disk_account_looked(a, &(struct disk_look){ a->compactions, .is_busy = true });
-    disk_account_measured(storage_account(r->fixture.store),
-                          &(struct disk_measurement){ .total = available, .available = available });
     for (uint8_t k = 0; k < COUNT; k++)
         add_step(r, step,
                  (struct txn_op){ .key = bytes_from(&keys[k], 1), .write = TXN_WRITE_DELETE });

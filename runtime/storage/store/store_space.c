@@ -40,7 +40,11 @@ void storage_reclaim(struct storage *store, bool disk_full)
 
 void store_open_account(struct storage *store)
 {
+    struct disk_measurement disk = { 0 };
     ((struct engine_front *)store->engine)->tables.account = &store->account;
+    /* The log is applied again before the first maintenance, and its history must fit then too. */
+    if (env_disk_free(store->env, store->path, &disk.available, &disk.total, NULL) == ERR_OK)
+        disk_account_measured(&store->account, &disk);
 }
 
 struct disk_account *storage_account(struct storage *store)
