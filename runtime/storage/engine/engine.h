@@ -217,8 +217,8 @@ struct engine_ops {
                            struct bytes end);
     /* Deletes some of these files at once and durably, except for open iterators. Then any row of the range may be
      * missing, or be back with an older value. So the range must be durably hidden, or be deleted afterwards, also
-     * after a crash. ERR_UNAVAILABLE: nothing was done, because a snapshot is open. Threads and other errors as for
-     * `write`. */
+     * after a crash. ERR_UNAVAILABLE: the files stay for now, because a snapshot is open or the engine is paused.
+     * Threads and other errors as for `write`. */
     err_t (*drop_files)(struct engine *engine, enum engine_family family, struct bytes start,
                         struct bytes end, struct err *e);
     /* Finds the first hidden range within [start, end), cut to these bounds. `end.data` NULL: no end. False: there is

@@ -627,6 +627,18 @@ static err_t rocks_flush(struct engine *engine, struct err *e)
     return rc;
 }
 
+/* The deletion needs a record in the manifest. If that finds no room, the files stay until the next open. */
+static err_t rocks_drop_files(struct engine *engine, enum engine_family family, struct bytes start,
+                              struct bytes end, struct err *e)
+{
+    struct err cause = { 0 };
+    err_t rc = engine_rocks_drop_files(engine, family, start, end, &cause);
+    if (rc == ERR_OK || rc == ERR_UNAVAILABLE)
+        return rc;
+    rc = engine_rocks_pause_if_short(engine, rc, &cause, e);
+    return rc == ERR_DISK_FULL ? ERR_UNAVAILABLE : rc;
+}
+
 /* ---- Reading ---- */
 
 static err_t get_at(struct engine *engine, const rocksdb_readoptions_t *reading,
@@ -672,7 +684,7 @@ static err_t rocks_get_durable(struct engine *engine, enum engine_family family,
 static const struct engine_back back = {
     .write = rocks_write,
     .ingest = engine_rocks_ingest,
-    .drop_files = engine_rocks_drop_files,
+    .drop_files = rocks_drop_files,
     .get = rocks_get,
     .scan = engine_rocks_scan,
     .iter_next = engine_rocks_iter_next,

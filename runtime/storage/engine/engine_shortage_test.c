@@ -491,6 +491,26 @@ TEST(files_behind_those_of_a_compaction_are_dropped)
     subject_free(&subject);
 }
 
+TEST(a_drop_of_files_without_room_pauses_too)
+{
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true };
+    struct engine *engine;
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    for (uint8_t key = 0; key < COMPACTED_FILES + 2; key++)
+        ingest_row(engine, subject.dir, key);
+    shortage = NO_SPACE;
+    CHECK_EQ(engine_rocks.drop_files(engine, ENGINE_DEFAULT, BYTES(""), BYTES("z"), NULL),
+             ERR_UNAVAILABLE);
+    CHECK_EQ(engine_rocks.backlog(engine), ENGINE_BACKLOG_PAUSED);
+    engine_rocks.close(engine);
+    shortage = NO_SHORTAGE;
+    must(engine_rocks.open(subject.env, &config, &engine, NULL));
+    must(engine_rocks.drop_files(engine, ENGINE_DEFAULT, BYTES(""), BYTES("z"), NULL));
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
 /* Debian's RocksDB aborts if it uses a file again after an error. */
 TEST(a_data_file_without_room_is_an_error)
 {
