@@ -50,6 +50,8 @@ struct region_log {
     /* `replicated` at the last look at a long log, and how long it has stood still (disk_space.c) */
     raft_index still_at;
     unsigned still_seconds;
+    /* the region's largest size since a member on a full store has lacked entries, and its version then (log_trim.c) */
+    uint64_t peak_bytes, peak_version;
     raft_index released;           /* the store may delete the log's entries up to here */
     bool has_snapshot;             /* the log still has this replica's record SNAPSHOT */
     struct region_entries entries; /* in memory */

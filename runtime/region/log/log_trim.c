@@ -3,7 +3,9 @@
  *
  *   the store's log is short           entries that a member lacks are kept
  *   it is long                         they are kept in the regions where they cost less than a snapshot
- *   storage_log_exceeds() a limit      they are deleted */
+ *   storage_log_exceeds() a limit      they are deleted
+ *
+ * They are also deleted if the member has no room for them, and a snapshot would free its disk. */
 #include "region_int.h"
 
 #include "base/container.h"
@@ -69,6 +71,30 @@ static bool log_is_cheaper(const struct region *r)
     return r->log.replicated < r->log.splits_end || !r->load.is_known ||
            storage_log_bytes_after(r->rs->store, r->meta.id, r->log.replicated) <=
                region_load_bytes(&r->load) + r->rs->config.limits.part_bytes;
+}
+
+/* A full store that has no room for the next values never gets to the deletes after them. Returns true if a member may
+ * be stuck like that, because the region has shrunk meanwhile. Called every second. */
+static bool snapshot_frees_member(struct region *r)
+{
+    enum { SHRUNK_SHARE = 8 };
+    struct region_store *rs = r->rs;
+    bool is_full = false, is_stuck = false;
+    bool may_wait = rs->maintenance.disk.others_are_short && r->log.replicated < r->applied &&
+                    r->log.replicated >= r->log.released;
+    for (unsigned i = 0; may_wait && i < r->meta.conf.n; i++) {
+        if (r->meta.store[i] == rs->store_id)
+            continue;
+        const struct region_link *link = region_link_of(rs, r->meta.store[i]);
+        is_full |= link->disk.is_full;
+        is_stuck |= link->disk.is_full && link->disk.falls_behind && !link->lost;
+    }
+    uint64_t bytes = r->load.size.bytes;
+    if (!is_full || bytes > r->log.peak_bytes || r->meta.version != r->log.peak_version) {
+        r->log.peak_bytes = bytes;
+        r->log.peak_version = r->meta.version;
+    }
+    return is_stuck && r->log.peak_bytes - bytes > r->log.peak_bytes / SHRUNK_SHARE;
 }
 
 /* Lets the log delete entries that are durable in the engine and that all members have. Entries that a member lacks are
@@ -152,8 +178,9 @@ void region_log_trim_tick(struct region_store *rs)
         cached_bytes += r->log.entries.bytes;
         region_window_trim(r);
         region_log_find_replicated(r);
-        release_entries(r, is_long && (is_too_long || !log_is_cheaper(r)) &&
-                               !region_disk_space_awaits_members(r));
+        release_entries(r, snapshot_frees_member(r) ||
+                               (is_long && (is_too_long || !log_is_cheaper(r)) &&
+                                !region_disk_space_awaits_members(r)));
     }
     rs->stats.cache_bytes = cached_bytes;
 }

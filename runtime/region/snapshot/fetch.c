@@ -12,8 +12,8 @@
  * the stand-in fails, the fetch begins anew with the leader's. A repeated request may begin a second stand-in, with
  * later rows. So each has an id of its own, by which its parts are fetched.
  *
- * If the disk has no room for the file beside the older replica, that would never get the deletes that free the disk.
- * So it gives way: a snapshot is installed without a file. This deletes the rows, and keeps the vote.
+ * If the disk has no room for the file and its rows beside the older replica, that would never get the deletes that
+ * free the disk. So it gives way: a snapshot is installed without a file. This deletes the rows, and keeps the vote.
  *
  * A snapshot is allowed if it may replace all regions that overlap its range (region_install_is_allowed). A region that
  * must apply a split or a merge first may not be replaced: the snapshot is refused, and the leader offers another one
@@ -63,6 +63,7 @@ struct region_fetch {
     unsigned retries;     /* number of repeated requests for the next part */
     bool last;            /* `rows` is the last part */
     bool is_cut;          /* the rest of the history is left out */
+    bool keeps_replica;   /* the older one may not give way: the installation frees its space */
     bool busy, given_up;  /* busy: a job runs */
     struct buf rows;      /* the part that is being written, or was written last */
     /* parts that wait for their turn, each at its number modulo the size */
@@ -410,19 +411,33 @@ static bool has_room_for_history(const struct region_fetch *f)
                                   3 * f->rows.len) == 0;
 }
 
+/* An installation that waits for room keeps its file, does not vote, and takes no later and smaller snapshot. */
+static err_t check_room_for_rows(struct region_fetch *f, enum disk_use use)
+{
+    const struct region_store *rs = f->rs;
+    uint64_t lacks = disk_account_lacks(storage_account(rs->store), rs->env, rs->config.path, use,
+                                        f->offer.file.row_bytes + 2 * f->rows.len);
+    return lacks == 0
+               ? ERR_OK
+               : err_set(&f->error, ERR_DISK_FULL,
+                         "the disk lacks at least %ju bytes to install it", (uintmax_t)lacks);
+}
+
 /* Checks the rows of the part that has arrived, and appends them to the file. */
 static void write_part_run(struct env_job *job)
 {
     struct region_fetch *f = container_of(job, struct region_fetch, job);
     struct storage_range keys = region_meta_keys(&f->offer.meta);
     struct disk_account *account = storage_account(f->rs->store);
+    enum disk_use use = is_for_voter(&f->offer) ? DISK_FOR_GROWTH : DISK_FOR_WRITE;
     f->rc = storage_import_check(&keys, buf_bytes(&f->rows), &f->error);
     if (!f->last && storage_chunk_is_history(buf_bytes(&f->rows)) && !has_room_for_history(f))
         f->last = f->is_cut = true;
+    if (f->rc == ERR_OK && !f->keeps_replica)
+        f->rc = check_room_for_rows(f, use);
     if (f->rc == ERR_OK)
-        f->rc = disk_account_claim(account, f->rs->env, f->rs->config.path,
-                                   is_for_voter(&f->offer) ? DISK_FOR_GROWTH : DISK_FOR_WRITE,
-                                   f->rows.len, &f->error);
+        f->rc = disk_account_claim(account, f->rs->env, f->rs->config.path, use, f->rows.len,
+                                   &f->error);
     if (f->rc != ERR_OK)
         return;
     f->rc = region_snapshot_file_append(&f->offer.file, f->rs->store, &keys, buf_bytes(&f->rows),
@@ -573,11 +588,9 @@ static bool can_fetch(struct region_store *rs, const struct region_snapshot_offe
 }
 
 /* The snapshot's last entry was committed without this replica. So a majority of the others has all that it has. */
-static bool gives_way(struct region_store *rs, const struct region_snapshot_offer *o)
+static bool may_give_way(const struct region *r, const struct region_snapshot_offer *o)
 {
-    const struct region *r = region_find(rs, o->meta.id);
-    return r != NULL && count_unfit(r) >= UNFIT_MAX && r->damage == NULL && !region_needs_rows(r) &&
-           raft_last(r->raft) < o->index;
+    return r->damage == NULL && !region_needs_rows(r) && raft_last(r->raft) < o->index;
 }
 
 /* Handles an offer for which nothing has to be fetched: ignores it, responds that this replica already has the entries,
@@ -679,7 +692,9 @@ void region_fetch_offer(struct region_store *rs, uint64_t store, const struct re
         give_up(older);
     commit_offered_term(rs, &f->offer);
     bool accepted = can_fetch(rs, &f->offer);
-    bool fetches = accepted && !gives_way(rs, &f->offer);
+    const struct region *r = region_find(rs, m->region_id);
+    f->keeps_replica = r != NULL && !may_give_way(r, &f->offer);
+    bool fetches = accepted && (r == NULL || f->keeps_replica || count_unfit(r) < UNFIT_MAX);
     f->source = leader_of_offer(&f->offer);
     if (fetches)
         choose_source(f);

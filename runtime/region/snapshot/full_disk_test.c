@@ -79,6 +79,55 @@ TEST(snapshot_without_room_replaces_the_outdated_replica_first)
     }
 }
 
+/* A store that waited with the file for more room would neither vote, nor take the smaller snapshot after a delete. */
+TEST(snapshot_is_fetched_only_with_room_for_its_file_and_its_rows)
+{
+    struct cluster *c = cluster_of(237, /* stores */ 3, /* behind_max */ 20);
+    struct machine *f = follower(c, 1);
+    uint64_t available, total;
+    put_many(leader(c), 50);
+    settle(c, 1, STORES_1_TO_3);
+    f->isolated = true;
+    put_big(c, leader(c), 300 << 10);
+    write_until_behind(c, f, 1, "k1");
+    CHECK_EQ(env_disk_free(f->env, "/store", &available, &total, NULL), ERR_OK);
+    sim_disk_set_capacity(f->disk, total - available + (500 << 10));
+    f->isolated = false;
+    run_for(c, 60 * SECOND);
+    CHECK_EQ(region_stats(f->regions)->snapshots_received, 0);
+    put_big(c, leader(c), 1);
+    run_for(c, 30 * SECOND);
+    settle(c, 1, STORES_1_TO_3);
+    compare(c, 1);
+    cluster_free(c);
+}
+
+/* The follower has no room for the next value in the log, and the delete that would free its disk comes after that. */
+TEST(snapshot_brings_a_full_follower_the_deletes_that_it_cannot_reach)
+{
+    struct cluster *c = cluster_new(239);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    uint64_t available, total;
+    put_big(c, m, 300 << 10);
+    write_and_flush(c, 1, "k1", NULL);
+    run_for(c, 30 * SECOND);
+    CHECK_EQ(env_disk_free(f->env, "/store", &available, &total, NULL), ERR_OK);
+    f->regions->config.disk_reserve_percent = 10;
+    sim_disk_set_capacity(f->disk, total - available + (100 << 10));
+    run_for(c, 3 * SECOND);
+    put_big(c, m, 310 << 10);
+    write_and_flush(c, 1, "k1", f);
+    run_for(c, 60 * SECOND);
+    CHECK(info_of(f, 1).last < info_of(m, 1).last);
+    CHECK_EQ(region_stats(m->regions)->snapshots_sent, 0); /* none would help */
+    put_big(c, m, 1);
+    write_and_flush(c, 1, "k1", f);
+    run_for(c, 60 * SECOND);
+    settle(c, 1, STORES_1_TO_3);
+    compare(c, 1);
+    cluster_free(c);
+}
+
 /* The leader of a hibernating region got its rows by a snapshot. A power failure loses these rows, and the disk has no
  * space to write them again. The store restarts so quickly that the other stores do not wake the regions that it led.
  * The region must get another leader all the same. */
