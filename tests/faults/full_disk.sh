@@ -200,7 +200,7 @@ fail_a_flush() {
     run 0 "$f" kv get keep
     is "$1"
 }
-says_paused() { "$f" kv put more of-it 2>&1 | grep -q 'could not flush'; }
+says_paused() { [[ $("$f" kv put more of-it 2>&1) == *'could not flush'* ]]; }
 fail_a_flush this
 rm "$mount"/others*
 eventually 0 "$f" kv put more of-it
