@@ -262,6 +262,22 @@ TEST(log_of_a_full_follower_that_lacks_nothing_is_not_behind)
     cluster_free(c);
 }
 
+/* A few KiB in each second would take all the room of its compactions in the end. */
+TEST(log_of_a_full_follower_gets_no_small_values_without_room)
+{
+    struct cluster *c = cluster_new(10);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    fill_to_4_percent(c, f);
+    claim_disk(c, f, true);
+    raft_index last = info_of(f, 1).last;
+    for (int seconds = 0; seconds < 5; seconds++) {
+        put_big(c, m, 8 << 10);
+        run_for(c, SECOND);
+    }
+    CHECK_EQ(info_of(f, 1).last, last);
+    cluster_free(c);
+}
+
 TEST(log_grows_without_a_short_voter_whose_disk_hangs)
 {
     struct cluster *c = cluster_new(10);

@@ -288,6 +288,8 @@ static bool entries_pass(struct region *r, const struct raft_msg *m, uint32_t n)
         if (m->ents[i].type == RAFT_ENT_NORMAL)
             stored += command_stored_bytes(bytes_from(m->ents[i].data, m->ents[i].len));
     bool grows = 2 * stored > bytes && !(m->commit <= m->index && is_behind(rs));
+    if (grows && rs->stats.disk_full) /* even a few KiB in each second would add up */
+        return false;
     if (!(fits || passes(rs, grows ? DISK_FOR_GROWTH : DISK_FOR_APPEND, before, bytes)) ||
         (bytes > 0 && !passes_pause(rs, /* grows */ false, bytes)))
         return false;
