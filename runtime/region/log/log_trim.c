@@ -10,6 +10,7 @@
 
 #include "base/container.h"
 #include "base/duration.h"
+#include "storage/disk_account.h"
 #include "storage/retention.h"
 
 /* A log that stays too long is reported once. Before the next warning, its length must be normal for this time. */
@@ -140,10 +141,10 @@ static void release_entries(struct region *r, bool prefers_snapshot)
 static bool log_exceeds_limit(struct region_store *rs, uint64_t pinning_region)
 {
     uint64_t now = env_now(rs->env), available = rs->stats.disk_available,
-             reserve = rs->stats.disk_total / 100 * rs->config.disk_reserve_percent;
+             needed = disk_account_full_below(storage_account(rs->store));
     const char *limit =
         storage_log_exceeds(rs->store, rs->maintenance.storage.engine.approximate_bytes,
-                            rs->stats.disk_full ? 0 : available - reserve);
+                            rs->stats.disk_full || available < needed ? 0 : available - needed);
     if (limit == NULL)
         return false;
     if (now >= rs->maintenance.next_length_warning_ns)
