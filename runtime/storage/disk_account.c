@@ -67,14 +67,16 @@ void disk_account_measured(struct disk_account *a, const struct disk_measurement
 void disk_account_looked(struct disk_account *a, const struct disk_look *look)
 {
     assert(look->claimed <= a->compactions);
-    a->compactions += look->bytes + look->unflushed - look->claimed;
+    uint64_t both = look->bytes + look->second;
+    a->compactions += both + look->unflushed - look->claimed;
     a->has_looked = true;
-    a->at_rest = look->is_busy ? u64_min(a->at_rest, look->bytes) : look->bytes;
+    a->at_rest = look->is_busy ? u64_min(a->at_rest, both) : both;
     a->idle_looks = look->is_busy ? 0 : (unsigned)u64_min(a->idle_looks + 1, RESTING_LOOKS);
     /* Only a look waives. Between two, the free space may shrink by the output of a compaction that has just begun. */
     uint64_t spare = less(disk_account_room(a, DISK_FOR_FILE), a->margin / MARGIN_STEPS);
-    a->waived =
-        a->idle_looks < RESTING_LOOKS ? 0 : less(a->compactions, spare - spare / WAIVED_SHARE);
+    a->waived = u64_max(look->second, a->idle_looks < RESTING_LOOKS
+                                          ? 0
+                                          : less(a->compactions, spare - spare / WAIVED_SHARE));
 }
 
 void disk_account_applied(struct disk_account *a, uint64_t bytes)

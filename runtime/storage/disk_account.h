@@ -17,6 +17,8 @@
  *    can be flushed and compacted, unless other programs take the space.
  * 3. Deletes wait for compactions only while the engine works. Once it rests, nothing would end the wait, and they get
  *    a little of the compactions' room at a time: the fewer rows are left, the less room these need.
+ * 4. Values leave room for the compactions of two column families, but deletes only for one: on a short disk these take
+ *    turns, and the tombstones of a txn namespace need room in both before they free any.
  *
  * A file system that does not report its size has room for everything. Any thread may call any function. */
 #pragma once
@@ -40,7 +42,7 @@ struct disk_account {
     _Atomic uint64_t total, available;         /* as measured last; a total of 0: not known */
     _Atomic uint64_t written;                  /* to the log and other files, since then */
     _Atomic uint64_t files, rows, compactions; /* the claims */
-    _Atomic uint64_t waived;                   /* of `compactions`, by rule 3 */
+    _Atomic uint64_t waived;                   /* of `compactions`, by rules 3 and 4 */
     _Atomic uint64_t at_rest;                  /* `compactions` when the engine was last idle */
     _Atomic uint64_t margin, reserve;
     _Atomic unsigned idle_looks; /* in a row, which have found no flush and no compaction */
@@ -62,7 +64,8 @@ void disk_account_measured(struct disk_account *a, const struct disk_measurement
 /* What the engine finds when it looks at its files. */
 struct disk_look {
     uint64_t claimed;   /* disk_account.compactions before the look */
-    uint64_t bytes;     /* that the largest compactions may write */
+    uint64_t bytes;     /* that the largest compaction may write */
+    uint64_t second;    /* the same in another column family */
     uint64_t unflushed; /* bytes of the rows that will add to them */
     bool is_busy;       /* a flush or compaction runs, or is about to */
 };

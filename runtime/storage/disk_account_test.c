@@ -85,6 +85,16 @@ TEST(deletes_do_not_get_the_room_of_a_compaction_that_has_just_begun)
     CHECK_EQ(disk_account_room(&a, DISK_FOR_DELETE), 0);
 }
 
+TEST(deletes_leave_room_for_one_compaction_and_values_for_two)
+{
+    struct disk_account a = { 0 };
+    measure(&a, 150 * MIB, 0);
+    disk_account_looked(&a, &(struct disk_look){ .bytes = 100 * MIB, .second = 80 * MIB });
+    CHECK_EQ(disk_account_room(&a, DISK_FOR_GROWTH), 0);
+    uint64_t room = disk_account_room(&a, DISK_FOR_DELETE);
+    CHECK(room > 40 * MIB && room < 50 * MIB);
+}
+
 TEST(two_claims_never_get_the_same_room)
 {
     struct fixture f = fixture_ready(1);

@@ -126,7 +126,7 @@ struct engine_reclaim {
     uint64_t
         full_lacks_bytes; /* the same for the latest full compaction; kept until the next one begins */
     /* For disk_account_looked(). */
-    uint64_t compaction_bytes, unflushed_bytes;
+    uint64_t compaction_bytes, second_bytes, unflushed_bytes;
     bool is_busy;
     uint64_t lent_bytes; /* of block_cache_bytes, which the caller uses for something else */
 };

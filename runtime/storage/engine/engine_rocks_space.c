@@ -701,7 +701,7 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
 {
     struct rocks_space *s = &engine->space;
     bool waits = false;
-    /* the largest compactions of two families, which may run together; the largest of a free one */
+    /* the largest compactions of two families; the largest of a free one */
     uint64_t largest = 0, second = 0, automatic = 0;
     for (enum engine_family id = 0; id < ENGINE_FAMILIES; id++) {
         struct family f = { .engine = engine,
@@ -717,7 +717,7 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
         uint64_t below = most_writes_below(&f, is_roomy), need = u64_max(upper, below);
         second = u64_max(second, u64_min(largest, need));
         largest = u64_max(largest, need);
-        f.fits = engine_rocks_lacking(engine, automatic + need) == 0;
+        f.fits = engine_rocks_lacking(engine, need) == 0; /* on a short disk they take turns */
         automatic = u64_max(automatic, f.fits ? need : 0);
         bool goes_on = all->is_running && !s->is_held[id] && s->level0[id] >= LEVEL0_EAGER;
         prepare_family(&f, goes_on);
@@ -740,9 +740,10 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
         free(f.tree.files);
     }
     s->running_bytes = u64_max(s->running_bytes, automatic);
-    r->compaction_bytes = u64_max(largest + second, s->running_bytes);
+    r->compaction_bytes = u64_max(largest, s->running_bytes);
+    r->second_bytes = second;
     /* A compaction keeps all files that its family had at its start, also the inputs of those that run beside it. */
-    bool is_short = engine_rocks_lacking(engine, u64_max(SHORT_BYTES, 4 * r->compaction_bytes)) > 0;
+    bool is_short = engine_rocks_lacking(engine, u64_max(SHORT_BYTES, 4 * (largest + second))) > 0;
     engine_rocks_set_threads(engine->jobs, /* is_serial */ is_short);
     s->claimed_bytes = is_short ? s->running_bytes : 0;
     return waits;
