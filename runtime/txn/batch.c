@@ -8,6 +8,7 @@
 #include "base/keys.h"
 #include "base/map.h"
 #include "base/must.h"
+#include "base/u64.h"
 
 enum {
     NS_BYTES = 4,
@@ -206,7 +207,8 @@ void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s)
     b->growth.live += s->counted_live - live;
     b->growth.tombstones += (s->counted_live == 0 ? s->counted_bytes : 0) - (live == 0 ? bytes : 0);
     b->growth.rows += s->counted_rows - rows;
-    b->growth.shifted += (uint64_t)llabs(s->counted_bytes - bytes);
+    b->growth.shifted +=
+        u64_max((uint64_t)llabs(s->counted_bytes - bytes), (uint64_t)llabs(s->counted_live - live));
     if (!s->row_unreported) {
         s->next_unreported = b->unreported;
         b->unreported = s;

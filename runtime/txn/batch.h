@@ -47,7 +47,7 @@ struct txn_result {
 struct txn_growth {
     int64_t bytes, rows;
     int64_t live, tombstones; /* parts of `bytes` (txn_row_live_bytes()) */
-    uint64_t shifted;         /* bytes that were added, plus bytes that were removed */
+    uint64_t shifted; /* what was added plus what was removed: of `bytes`, or of `live` if more */
 };
 
 struct txn_batch;

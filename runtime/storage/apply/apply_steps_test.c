@@ -475,6 +475,7 @@ TEST(counted_growth_of_steps_adds_up_to_the_measured_size)
         for (uint32_t i = 0; i < count; i++) {
             struct storage_growth growth = storage_apply_growth(r.apply, i);
             CHECK(growth.shifted >= (uint64_t)llabs(growth.bytes) && growth.other_commands == 0);
+            CHECK(growth.shifted >= (uint64_t)llabs(growth.live));
             bytes += growth.bytes;
             live += growth.live;
             tombstones += growth.tombstones;
