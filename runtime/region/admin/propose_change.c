@@ -48,6 +48,8 @@ err_t region_change_find(struct region_store *rs, uint64_t id, struct region_epo
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "another change of region %llu is running: try again when it is done",
                        (unsigned long long)id);
+    if (region_is_alone(r) && storage_check_records(rs->store, id, e) != ERR_OK)
+        return ERR_UNAVAILABLE;
     *ret = r;
     return ERR_OK;
 }

@@ -70,6 +70,7 @@ void region_damage_end(struct region *r)
     list_remove(&r->damage->node);
     free(r->damage);
     r->damage = NULL;
+    r->load.measured = false; /* entries that were skipped in holes have not counted */
 }
 
 size_t region_store_damaged(const struct region_store *rs, uint64_t *ids, size_t max)
@@ -267,7 +268,6 @@ static void accept_loss(struct region *r)
     if (r->damage != NULL)
         return;
     r->rs->loss_accepted_at = u64_max(region_hlc(r->rs), r->applied_hlc) + 1;
-    r->load.measured = false;
     region_mark_busy(r);
 }
 

@@ -345,6 +345,31 @@ TEST(no_write_behind_a_refused_one_is_seen_before_the_refusal_is_durable)
     cluster_free(c);
 }
 
+/* Each refusal after the log costs a flush, and a split cannot be refused there at all. */
+TEST(a_region_without_its_records_proposes_nothing_that_needs_them)
+{
+    struct cluster *c = with_one_voter(656, /* has_learner */ false);
+    struct machine *m = machine(c, 1);
+    struct put put;
+    CHECK_EQ(cas_now(c, m, "k8", /* from */ 0, /* seq */ 1, &put), ERR_OK);
+    CHECK_EQ(storage_flush(m->store, NULL), ERR_OK);
+    restart(m, SIM_CRASH_KILL);
+    run_for(c, 5 * SECOND);
+    engine_mem_fail_reads(storage_engine(m->store), 1u << ENGINE_SESSIONS);
+    CHECK_EQ(cas_now(c, m, "k9", /* from */ 0, /* seq */ 2, &put), ERR_UNAVAILABLE);
+    run_for(c, 500 * MS);
+    struct region_info info = info_of(m, 20);
+    CHECK_EQ(cas_now(c, m, "k9", /* from */ 0, /* seq */ 3, &put), ERR_UNAVAILABLE);
+    CHECK_EQ(region_split(m->regions, 20, epoch_of(&info), KEY("k7"), /* right */ 30,
+                          &(uint64_t){ 300 }, /* count */ 1, NULL),
+             ERR_UNAVAILABLE);
+    CHECK_EQ(info_of(m, 20).last, info.last);
+    CHECK_EQ(put_now(c, m, "k7", "new"), ERR_OK);
+    engine_mem_fail_reads(storage_engine(m->store), /* families */ 0);
+    split_at(c, 20, "k7", 30);
+    cluster_free(c);
+}
+
 TEST(a_waiting_region_returns_although_its_last_write_was_refused)
 {
     struct cluster *c = with_one_voter(651, /* has_learner */ false);
@@ -424,6 +449,25 @@ TEST(a_region_without_room_for_its_rows_goes_on_waiting)
         fail_msg("%s", cause.msg);
     sim_disk_set_capacity(m->disk, total);
     check_returns(c, m);
+    cluster_free(c);
+}
+
+/* The store has skipped the step in a hole, so it has not counted its bytes. */
+TEST(a_region_that_returns_is_measured_again)
+{
+    struct cluster *c = with_one_voter(657, /* has_learner */ false);
+    struct machine *m = machine(c, 1);
+    run_for(c, 20 * SECOND);
+    CHECK_EQ(storage_flush(m->store, NULL), ERR_OK);
+    restart(m, SIM_CRASH_KILL); /* REGIONS gets the size */
+    run_for(c, 500 * MS);
+    put_step(c, m, "k9x", /* value_bytes */ 20);
+    uint64_t bytes = info_of(m, 20).bytes;
+    withhold_engine(m);
+    check_returns(c, m);
+    run_for(c, 20 * SECOND);
+    CHECK(info_of(m, 20).measured);
+    CHECK_EQ(info_of(m, 20).bytes, bytes);
     cluster_free(c);
 }
 

@@ -3,7 +3,6 @@
 #include "testing/fixture_change.inc"
 
 #include "base/must.h"
-#include "txn/step.h"
 
 enum { ROWS = 200, VALUE_BYTES = 1000 };
 
@@ -17,38 +16,20 @@ void __wrap_region_kept_sizes_tick(struct region_store *rs)
         __real_region_kept_sizes_tick(rs);
 }
 
-/* Writes the keys from..to - 1 of region 1 with steps, as a namespace of the mode "txn" does. */
+/* Writes the keys from..to - 1 of region 1. */
 static void put_steps(struct cluster *c, unsigned from, unsigned to, size_t value_bytes)
 {
-    static const uint8_t value[20 * VALUE_BYTES];
-    struct buf body = { 0 };
     for (unsigned i = from; i < to; i++) {
         char key[16];
-        struct machine *m = leader(c);
         snprintf(key, sizeof key, "k%04u", i);
-        struct put p = { .command = { .kind = COMMAND_RAW_PUT,
-                                      .namespace_id = 1,
-                                      .key = BYTES(key),
-                                      .value = bytes_from(value, value_bytes) } };
-        must(command_to_txn(&p.command, /* retention_s */ 60, /* keeps_history */ false, &body,
-                            NULL));
-        p.body = buf_bytes(&body);
-        p.write = (struct region_write){ .commands = &p.command,
-                                         .bodies = &p.body,
-                                         .count = 1,
-                                         .deadline = env_now(m->env) + SECOND,
-                                         .done = put_done };
-        region_propose(m->regions, &p.write);
-        env_timer_start(m->env, &m->kick, 0);
-        wait_for(c, &p);
-        CHECK(p.write.rc == ERR_OK && p.rc == ERR_OK);
+        put_step(c, leader(c), key, value_bytes);
     }
-    buf_free(&body);
 }
 
 /* Writes ROWS rows, and has region 1 measured with all of them. */
 static void load_rows(struct cluster *c, size_t value_bytes)
 {
+    saves_no_sizes = NULL; /* a new store may have the address of an earlier test's */
     put_steps(c, 0, ROWS, value_bytes);
     region_find(leader(c)->regions, 1)->load.measured = false;
     run_for(c, 60 * SECOND);
@@ -56,7 +37,6 @@ static void load_rows(struct cluster *c, size_t value_bytes)
 
 static struct cluster *loaded_cluster(size_t value_bytes)
 {
-    saves_no_sizes = NULL;
     struct cluster *c = cluster_new(1);
     load_rows(c, value_bytes);
     return c;

@@ -681,7 +681,7 @@ static err_t check_limits(struct region *r, struct region_write *w)
         if (storage_check_command(rs->store, r->meta.id, &w->commands[i], e) != ERR_OK)
             return r->damage->is_last_resort ? ERR_DATA_LOSS : region_not_leader(r, &w->hint, e);
     for (uint32_t i = 0; rs->engine_hangs && region_is_alone(r) && i < w->count; i++)
-        if (storage_check_readable(rs->store, &w->commands[i], e) != ERR_OK)
+        if (storage_check_readable(rs->store, r->meta.id, &w->commands[i], e) != ERR_OK)
             return ERR_UNAVAILABLE;
     if (w->cost + STORAGE_ENTRY_HEADER > rs->log_writer.entry_max || w->count > COMMAND_COUNT_MAX)
         return err_set(

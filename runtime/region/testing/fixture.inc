@@ -482,6 +482,33 @@ static inline void cas_start(struct machine *m, struct put *ret, const char *key
     put_propose(m, ret, COMMAND_CAS, at, 10 * SECOND);
 }
 
+/* Writes a key with a step, as a namespace of the mode "txn" does, and waits. */
+static inline void put_step(struct cluster *c, struct machine *m, const char *key,
+                            size_t value_bytes)
+{
+    static const uint8_t zeros[20000];
+    struct buf body = { 0 };
+    struct put p = { .command = { .kind = COMMAND_RAW_PUT,
+                                  .namespace_id = 1,
+                                  .key = BYTES(key),
+                                  .value = bytes_from(zeros, value_bytes) } };
+    CHECK(value_bytes <= sizeof zeros);
+    CHECK_EQ(
+        command_to_txn(&p.command, /* retention_s */ 60, /* keeps_history */ false, &body, NULL),
+        ERR_OK);
+    p.body = buf_bytes(&body);
+    p.write = (struct region_write){ .commands = &p.command,
+                                     .bodies = &p.body,
+                                     .count = 1,
+                                     .deadline = env_now(m->env) + SECOND,
+                                     .done = put_done };
+    region_propose(m->regions, &p.write);
+    env_timer_start(m->env, &m->kick, 0);
+    wait_for(c, &p);
+    CHECK(p.write.rc == ERR_OK && p.rc == ERR_OK);
+    buf_free(&body);
+}
+
 /* Calls cas_start() and waits. Returns the status of the request. If that is ERR_OK, ret->rc and ret->version are the
  * result of the compare-and-swap. */
 static inline err_t cas_now(struct cluster *c, struct machine *m, const char *key, uint64_t from,

@@ -91,7 +91,9 @@ void storage_apply_may_refuse(struct storage_apply *apply);
 /* Returns the error for the writes of such an entry. */
 err_t storage_refuse_unreadable(const struct storage *store, struct err *e);
 /* While the store is in doubt, reads the command's rows from the disk, and returns that error if it cannot. */
-MUST_USE err_t storage_check_readable(struct storage *store, const struct command *command,
-                                      struct err *e);
+MUST_USE err_t storage_check_readable(struct storage *store, uint64_t region,
+                                      const struct command *command, struct err *e);
+/* The same for all deduplication records of the region. A split or merge reads them, and apply cannot refuse it. */
+MUST_USE err_t storage_check_records(struct storage *store, uint64_t region, struct err *e);
 /* After storage_apply_run(): true if a request of the entry was not applied. Its results mean nothing. */
 bool storage_apply_has_skipped(const struct storage_apply *apply, uint32_t slot);

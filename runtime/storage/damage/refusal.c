@@ -32,10 +32,36 @@ static bool is_unreadable(struct storage *store, enum engine_family family, uint
                : rc == ERR_UNAVAILABLE;
 }
 
-err_t storage_check_readable(struct storage *store, const struct command *c, struct err *e)
+static bool lacks_records(struct storage *store, uint64_t region, size_t rows_max)
+{
+    uint8_t ids[APPLY_REGION_IDS];
+    struct range_part part = apply_part_of_region(ENGINE_SESSIONS, region, ids);
+    struct engine_iter *iter;
+    struct bytes key, value;
+    if (store->ops->scan(store->engine, part.family, part.start, part.end, &iter, NULL) != ERR_OK)
+        return false;
+    while (rows_max-- > 0 && store->ops->iter_next(iter, &key, &value))
+        continue;
+    err_t rc = store->ops->iter_error(iter, NULL);
+    store->ops->iter_close(iter);
+    return rc == ERR_UNAVAILABLE;
+}
+
+err_t storage_check_records(struct storage *store, uint64_t region, struct err *e)
+{
+    return store->doubt.is_on && lacks_records(store, region, SIZE_MAX)
+               ? storage_refuse_unreadable(store, e)
+               : ERR_OK;
+}
+
+/* The first deduplication record stands for all, because each write pays for this check. */
+err_t storage_check_readable(struct storage *store, uint64_t region, const struct command *c,
+                             struct err *e)
 {
     if (!store->doubt.is_on)
         return ERR_OK;
+    if (c->client_id != 0 && lacks_records(store, region, /* rows_max */ 1))
+        return storage_refuse_unreadable(store, e);
     struct bytes ops = apply_step_of(c).ops;
     bool fails =
         (c->kind == COMMAND_CAS || c->kind == COMMAND_CAS_DELETE || c->kind == COMMAND_EVENTUAL) &&
