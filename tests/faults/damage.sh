@@ -150,6 +150,21 @@ until_says db/waiting get_a
 until_says old "$f" kv get -n cache a
 until_does "$f" region check
 
+case_of 'the store notices a data file that is put back with the same size'
+stop "$store"
+start "$store"
+until_does "$f" kv put -n cache c 'after a crash, only the engine has the applied indexes'
+cluster_kill "$store"
+file=$(grep -la 'name.*raft_state' "$tmp/$store"/db/*.sst | tail -1)
+cp "$file" "$tmp/whole"
+printf 'garbage!' | dd of="$file" bs=1 seek=5 conv=notrunc status=none
+rm -f "$tmp/$store/SALVAGED"
+start "$store"
+until_says db/waiting get_a
+cp "$tmp/whole" "$tmp/$store/db/waiting/db/${file##*/}"
+until_says old "$f" kv get -n cache a
+until_does "$f" region check
+
 case_of 'only the operator gives up such a region'
 stop "$store"
 lose_manifest
@@ -236,6 +251,23 @@ until_does "$f" region check
 run 0 ls "$tmp"/alone/data/db/kept-*/*.sst
 run 0 "$f" kv cas other --expect 0 x -o json
 run 0 test "$(grep -oP '"version": *\K\d+' <<<"$out")" -gt $((10 ** 15))
+
+case_of 'a cut manifest is put back as the manual says'
+node_stop
+node_start || die 'the node did not start'
+db=$tmp/alone/data/db
+manifest=$db/$(cat "$db/CURRENT")
+size=$(stat -c %s "$manifest")
+has_flushed() { "$f" kv load -n orders "$tmp/rows" && (($(stat -c %s "$manifest") > size)); }
+until_does has_flushed
+node_stop
+cp "$manifest" "$tmp/manifest" && truncate -s "$size" "$manifest"
+node_start 2>/dev/null
+node_stop
+cp "$tmp/manifest" "$manifest"
+[ ! -d "$db/found" ] || (cd "$db" && cp -lf found/CURRENT found/*.sst .)
+node_start || die 'the node with its manifest did not start'
+until_does has_all_rows
 
 case_of 'writes in the log survive the loss of the deduplication records'
 node_stop

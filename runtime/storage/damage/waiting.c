@@ -123,10 +123,22 @@ bool storage_range_waits(struct storage *store, const struct storage_range *rang
 struct look {
     struct env *env;
     const char *db;
+    struct engine_fault fault; /* of the last attempt to open the engine */
     uint32_t crc;
 };
 
-/* Of a data file only the size counts. */
+static err_t read_piece(struct env *env, const char *path, uint64_t offset, struct buf *ret)
+{
+    struct env_file *file = NULL;
+    err_t rc = env_file_open(env, path, ENV_OPEN_READ, &file, NULL);
+    if (rc == ERR_OK)
+        rc = env_file_read(file, offset, must_have(buf_reserve(ret, PIECE_BYTES)), PIECE_BYTES,
+                           &ret->len, NULL);
+    env_file_close(file);
+    return rc;
+}
+
+/* Of a data file only the size counts, and the place of the fault. */
 static err_t look_at(void *user, const char *name, bool is_dir)
 {
     struct look *l = user;
@@ -136,6 +148,8 @@ static err_t look_at(void *user, const char *name, bool is_dir)
     err_t rc = strstr(name, ".sst") != NULL ? env_stat(l->env, path, &is_dir, &size, NULL)
                : is_dir                     ? ERR_OK
                                             : env_read_file(l->env, path, SIZE_MAX, &seen, NULL);
+    if (rc == ERR_OK && l->fault.data_file != 0 && strcmp(name, l->fault.file) == 0)
+        rc = read_piece(l->env, path, l->fault.offset, &seen);
     must_printf(&seen, "%s %d %" PRIu64, name, (int)rc, size);
     l->crc = crc32c(l->crc, buf_bytes(&seen));
     buf_free(&seen);
@@ -147,7 +161,7 @@ static err_t look_at(void *user, const char *name, bool is_dir)
 static uint32_t look(const struct storage *store)
 {
     char *db = store_path_join(store->waiting.path, "db");
-    struct look l = { .env = store->env, .db = db };
+    struct look l = { store->env, db, .fault = engine_fault_of(store->waiting.cause.msg) };
     err_t rc = env_dir_list(store->env, db, look_at, &l, NULL);
     free(db);
     return rc == ERR_OK ? l.crc | 1 : 0;
