@@ -233,6 +233,7 @@ static void check_size(struct machine *m, uint64_t region, uint64_t rows, const 
     CHECK(info.measured);
     CHECK_EQ(info.keys, rows);
     CHECK_EQ(info.bytes / LARGE_ROW_BYTES, rows);
+    CHECK_EQ(region_find(m->regions, region)->load.size.live / LARGE_ROW_BYTES, rows);
     CHECK_BYTES(info.middle, encoded(middle));
 }
 

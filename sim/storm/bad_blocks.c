@@ -381,6 +381,34 @@ static void fail_reads(struct storm *s, struct storm_machine *m)
     scene_play_for(s, 100 * MS);
 }
 
+void storm_scene_fail_shared_reads(struct storm *s)
+{
+    storm_leaders_find(s);
+    struct storm_leader *l = &s->leaders[storm_random(s, 0, s->leader_count - 1)];
+    struct storm_machine *m = l->machine;
+    uint64_t region = l->info.id;
+    if (!storm_clients_focus_on(s, &l->info))
+        return;
+    s->calm = false;
+    for (unsigned round = 0; round < 4; round++) {
+        s->quiet = true;
+        crash_briefly(m);
+        scene_play_for(s, 5 * scene_election_ns(s));
+        scene_transfer_to(s, m, region);
+        s->quiet = false;
+        m->may_fail_to_apply = storm_machine_is_up(m);
+        if (!m->may_fail_to_apply)
+            continue;
+        storm_trace(s, "scene", "s%u leads, and cannot read versioned rows", (unsigned)m->id);
+        engine_mem_fail_reads(storage_engine(m->storage), 1u << ENGINE_CAS);
+        storm_clients_write_now(s);
+        scene_play_for(s, 300 * MS);
+        crash_briefly(m);
+        m->may_fail_to_apply = false;
+    }
+    storm_fault_end_all(s);
+}
+
 void storm_scene_fail_reads(struct storm *s)
 {
     storm_leaders_find(s);

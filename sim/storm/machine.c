@@ -32,8 +32,8 @@ static void store_failed(void *user, err_t rc, const char *why)
     struct storm_machine *m = user;
     /* If the disk has a fault, or has had one lately, the failure is expected: storm_machines_update() restarts the
      * store. */
-    m->stopped =
-        m->io_errors_until != 0 || engine_lacked_room(m, why) || storage_has_met_damage(m->storage);
+    m->stopped = m->io_errors_until != 0 || engine_lacked_room(m, why) ||
+                 storage_has_met_damage(m->storage) || m->may_fail_to_apply;
     m->may_have_panic_file = m->may_have_panic_file || m->io_errors_until != 0;
     if (!m->dead && !m->stopped && !sim_world_crashed(m->world))
         storm_fail(m->storm, "store %llu has failed: %s: %s", (unsigned long long)m->id,
@@ -144,6 +144,7 @@ static bool open_store(struct storm_machine *m)
                                                   .round_trip_ns = claimed_round_trip,
                                                   .user = m };
     config.failed = store_failed;
+    config.namespaces = storm_sizes_namespaces;
     config.user = m;
     config.behind_max = m->behind_max;
     bool has_errors = m->io_errors_until > storm_now(s),

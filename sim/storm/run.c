@@ -205,6 +205,8 @@ static void end_long(struct storm *s)
     restart_all(s);
     check_everything(s, "after a restart of all stores");
     if (s->draw.bad_block_every_ns != 0) {
+        storm_scene_fail_shared_reads(s);
+        check_everything(s, "after leaders could not read rows");
         storm_scene_lose_only_replica(s);
         check_everything(s, "after the files of an only replica have returned");
         storm_scene_fail_reads(s);

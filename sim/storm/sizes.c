@@ -1,14 +1,44 @@
 /* Compares the sizes that replicas keep with their rows. A size may be an estimate, so two looks are compared:
  *
  *   between them the replica has applied only steps      its size has changed exactly as its rows have
- *   it has led, applied nothing, and measured            its size is exact, unless it has read only a sample */
+ *   it has led, applied nothing, and measured            its size is exact, unless it has read only a sample
+ *
+ * A size with the right number of bytes has the right live bytes too, except for steps that a split has divided. */
 #include "storm_int.h"
 
 #include "base/codec.h"
+#include "base/map.h"
+#include "base/must.h"
 #include "region/size_record.h"
 #include "storage/rows.h"
 
-enum { LOOKS = 8 }; /* at one replica */
+enum { LOOKS = 8 };                 /* at one replica */
+enum { SAMPLE_ERROR_DIVISOR = 16 }; /* a sample may have the right number of bytes by chance */
+
+static const struct storage_namespace namespaces[] = {
+    { .id = 1, .mode.kind = MODE_STRONG },
+    { .id = STORM_TXN_NS, .mode.kind = MODE_TXN },
+};
+
+void storm_sizes_namespaces(void *, void (*each)(void *, const struct storage_namespace *),
+                            void *arg)
+{
+    each(arg, &namespaces[0]);
+    each(arg, &namespaces[1]);
+}
+
+static err_t measure(struct storm_machine *m, const struct storage_range *range,
+                     struct storage_size *ret)
+{
+    struct map modes;
+    struct mode txn = namespaces[1].mode;
+    map_init(&modes, /* seed */ 0);
+    must(map_put_u64(&modes, STORM_TXN_NS, &txn, NULL));
+    err_t rc =
+        storage_estimate(m->storage, range, &modes, /* expected */ 0, ret, &(struct err){ 0 });
+    map_free(&modes);
+    return rc;
+}
 
 /* The writes in the side row of a lock are not counted. Only namespace 1 has raw rows of clients. */
 static bool find_side_row(void *user, struct bytes key, bool raw, bool versioned)
@@ -28,7 +58,7 @@ static bool look(struct storm_machine *m, uint64_t region, struct storm_size *re
         info.broken || !region_kept_size(m->regions, region, &kept, &set_ns) || !kept.measured)
         return false;
     struct storage_range range = { info.start, info.end, info.end_unbounded, /* region */ 0 };
-    if (storage_measure(m->storage, &range, &rows, &(struct err){ 0 }) != ERR_OK)
+    if (measure(m, &range, &rows) != ERR_OK)
         return false;
     storage_size_free(&rows);
     *ret = (struct storm_size){ .version = info.version,
@@ -40,6 +70,10 @@ static bool look(struct storm_machine *m, uint64_t region, struct storm_size *re
                                 .more_bytes = (int64_t)(kept.bytes - rows.bytes) + kept.since.bytes,
                                 .more_live = (int64_t)(kept.live - rows.live) + kept.since.live,
                                 .more_keys = (int64_t)(kept.keys - rows.keys) + kept.since.keys };
+    if (ret->more_bytes == 0 && ret->more_keys == 0 && ret->other_commands == 0 &&
+        (uint64_t)llabs(ret->more_live) > kept.since.shifted + rows.bytes / SAMPLE_ERROR_DIVISOR)
+        storm_fail(m->storm, "store %u has %lld live bytes too many in region %llu",
+                   (unsigned)m->id, (long long)ret->more_live, (unsigned long long)region);
     return storage_each_key(m->storage, &range, find_side_row, &ret->may_have_locks,
                             &(struct err){ 0 }) == ERR_OK;
 }
@@ -74,10 +108,10 @@ void storm_sizes_check(struct storm *s)
         storm_fail(s, "store %u has %s %lld bytes and %lld keys too many in region %llu",
                    (unsigned)s->sizes.machine->id, has_counted ? "counted" : "measured", bytes,
                    keys, (unsigned long long)s->sizes.region);
-    /* These stores measure without the modes of namespaces, so they do not tell live bytes as the steps do. */
-    if (now.version == last->version && has_measured && now.more_live != 0)
-        storm_fail(s, "store %u has measured %lld live bytes too many in region %llu",
-                   (unsigned)s->sizes.machine->id, (long long)now.more_live,
+    long long live = now.more_live - (has_counted ? last->more_live : 0);
+    if (now.version == last->version && (has_counted || has_measured) && live != 0)
+        storm_fail(s, "store %u has %s %lld live bytes too many in region %llu",
+                   (unsigned)s->sizes.machine->id, has_counted ? "counted" : "measured", live,
                    (unsigned long long)s->sizes.region);
     *last = now;
 }

@@ -191,6 +191,7 @@ struct storm_machine {
     bool may_lack_regions;
     uint64_t missing_excused;
     bool is_damaged;         /* its engine is, and storm_is_whole() has not seen it healed yet */
+    bool may_fail_to_apply;  /* it cannot read rows of regions that have other replicas */
     bool has_met_wrong_rows; /* its store was running during storm_scene_copy_wrong_row() */
     /* what damage.c knows of its snapshot files */
     struct {
@@ -724,6 +725,9 @@ void storm_damage_snapshots(struct storm_machine *m);
 /* ---- sizes.c ---- */
 
 void storm_sizes_check(struct storm *s);
+/* For region_config.namespaces. */
+void storm_sizes_namespaces(void *user, void (*each)(void *, const struct storage_namespace *),
+                            void *arg);
 
 /* ---- bad_blocks.c ---- */
 
@@ -741,6 +745,8 @@ void storm_scene_damage_two(struct storm *s);
 void storm_scene_lose_only_replica(struct storm *s);
 /* Leaves all regions with one replica. Then their stores cannot read some rows for a while, and must not stop. */
 void storm_scene_fail_reads(struct storm *s);
+/* Leaders with followers cannot read versioned rows. They must skip no write that the followers apply. */
+void storm_scene_fail_shared_reads(struct storm *s);
 
 /* ---- service.c ---- */
 
