@@ -27,8 +27,8 @@ struct storage_size {
  * other commands only the amount is known. */
 struct storage_growth {
     int64_t bytes, live, tombstones, keys; /* by steps */
-    uint64_t
-        shifted; /* what steps have added plus what they have removed: of `bytes`, or of `live` if more */
+    /* what steps have added plus what they have removed: of `bytes`, or of `live` if that is more */
+    uint64_t shifted;
     uint64_t other_bytes, other_commands;
     uint64_t other_deletes; /* among these commands */
 };
