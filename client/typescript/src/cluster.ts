@@ -93,6 +93,7 @@ class Operation<R extends Reply> implements Attempt {
       seq: write?.seq ?? 0n,
       answered: write?.sender?.oldest?.seq ?? 0n,
       continuesBatch: false,
+      bypassesIndexes: false,
     };
     try {
       return this.request.encode(this.writer, context, this.region).finish();
