@@ -9,7 +9,7 @@
 # The files are in build/soak (SOAK_DIR), in a folder for each program:
 #
 #   flotilla             a copy, because a seed means another run after a change of the code
-#   cli, sim             the same for the Lua that sim/backup runs
+#   lua, cli, sim        the same for the Lua that sim/backup runs
 #   runs                 a line for each run: verdict, CPU time in hundredths of a second, seed, options
 #   unchecked            the lines in which runs count what they could not check
 #   marks                a line for each run: how often each mark has fired
@@ -52,7 +52,7 @@ sum=$(sha256sum <"$program") || exit 2
 dir=${SOAK_DIR:-build/soak}/${sum:0:12}
 mkdir -p "$dir" && touch "$dir/runs" "$dir/unchecked" "$dir/marks" || exit 2
 cmp -s "$program" "$dir/flotilla" || install "$program" "$dir/flotilla" || exit 2
-[ -n "${FLOTILLA:-}" ] || cp -r --parents cli/lua sim/backup "$dir" || exit 2
+[ -n "${FLOTILLA:-}" ] || cp -r --parents lua cli/lua sim/backup "$dir" || exit 2
 
 # run_seed OPTIONS: runs a fresh seed, and records it. Sets `used` to its CPU time.
 run_seed() {
