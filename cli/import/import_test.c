@@ -183,6 +183,8 @@ TEST(import_converts_encodings)
     READS("\xfe\xff\0k\0\t\0\xfc", "1:k=\xc3\xbc|", .no_header = true);
     READS("\0k\0\t\0\xfc", "!0 the text has NUL bytes", .no_header = true);
     READS("\0k\0\t\0\xfc", "1:k=\xc3\xbc|", .no_header = true, .encoding = "UTF-16BE");
+    READS("{\"key\":\"a\",\"value\":1}\n\xef\xbb\xbf{\"key\":\"b\",\"value\":2}", "1:a=1|2:b=2|",
+          .format = IMPORT_LINES);
     READS("key,value\na,\x80", "2:a=\xe2\x82\xac|", .encoding = "windows-1252");
     READS("key,value\na,x", "2:a=x|", .encoding = "windows-1258");
     READS("key,value\na,1\nb,\x80\n", "2:a=1|!3 the text is not UTF-8");

@@ -276,6 +276,9 @@ static void read_byte_of_line(struct import_json *j, uint8_t byte)
         import_json_refuse(j, "it has more than 4 MiB");
     else if (!j->is_refused && (!isspace(byte) || j->item.len > 0))
         must_append(&j->item, bytes_from(&byte, 1));
+    /* the byte order mark of a file that was appended to another */
+    if (bytes_equal(buf_bytes(&j->item), BYTES("\xef\xbb\xbf")))
+        buf_clear(&j->item);
 }
 
 struct import_json *import_json_new(struct import *im)
