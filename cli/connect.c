@@ -51,7 +51,7 @@ int cli_error(struct cli *cli, const struct flotilla_error *error)
             "\nif the node runs an earlier version, upgrade it. Else lua_dir has outdated scripts: delete its admin.lua, "
             "console.lua and lib/verb_files.lua, or copy these and the missing files of admin/ and lib/ "
             "from share/flotilla/lua of the node's version; then run flotilla policy reload. Do the same "
-            "in the folder of a pushed policy, and push it again";
+            "in the folder of a pushed policy, and push it again with --no-preview";
     return cli_fail(cli, code, "%s%s", error->message, hint);
 }
 
