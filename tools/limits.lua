@@ -246,7 +246,7 @@ These grow with age:
 | key permissions per user | {count PD_GRANTS_MAX} |
 | password length | {size PASSWORD_MAX} |
 | join tokens | {count PD_TOKENS_MAX} |
-| names and serial numbers in `flotilla cert revoked`, with those of removed users | {count PD_REVOKED_MAX}, and {size PD_REVOKED_BYTES_MAX}: fewer if they average more than 28 bytes. 1,000 until an upgrade from 0.7 is final |
+| names and serial numbers in `flotilla cert revoked`, with those of removed users | {count PD_REVOKED_MAX}, and {size PD_REVOKED_BYTES_MAX}: fewer if they average more than 28 bytes |
 | entries that the audit log keeps | {count PD_AUDIT_KEPT} |
 ]]
 
