@@ -227,6 +227,18 @@ TEST(safe_time_binds_a_leader_whose_clock_was_set_back)
     }
 }
 
+/* The machine's wall clock is right again at once, but its steady clock has missed the pause. */
+TEST(safe_time_is_too_old_after_a_pause_of_the_machine)
+{
+    struct cluster *c = idle_cluster(3, 4);
+    struct machine *m = machine(c, LEARNER);
+    CHECK(answers_alone(m, recent));
+    m->isolated = true;
+    sim_world_step_wall(m->world, 5 * SECOND);
+    CHECK(!answers_alone(m, recent));
+    cluster_free(c);
+}
+
 TEST(safe_time_vote_raises_a_clock_that_is_not_confirmed)
 {
     struct cluster *c = cluster_new(17);
