@@ -7,6 +7,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "node_int.h"
+#include "pd/check_proposal.h"
 #include "pd/report.h"
 
 bool node_is_eventual(const struct node_eventual *v, uint32_t ns)
@@ -84,6 +85,18 @@ err_t eventual_redirect(struct node_eventual *v, uint32_t ns, struct bytes key,
             best = reach_of(n, hint->leader_store);
         }
     return err_set(e, ERR_NOT_LEADER, "no replica of the key's region is on this store");
+}
+
+bool node_has_lost_replica(const struct node *n, struct bytes key)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    struct pd_region_location location;
+    struct pd_report told;
+    struct region_info own;
+    return m->admissions.newest != 0 && pd_metadata_locate(m, key, &location) &&
+           pd_report_read_region(location.region, &told, NULL) == ERR_OK &&
+           pd_check_find_peer(&told.region, n->node_id) == NULL &&
+           region_info_at(n->regions, key, &own) == ERR_OK && told.region.conf_ver > own.conf_ver;
 }
 
 bool eventual_in_one_region(struct node_eventual *v, const struct region_write *w)

@@ -189,6 +189,8 @@ void node_eventual_get(void *self, struct region_read *q)
     q->error = (struct err){ 0 };
     struct eventual_function *function = eventual_function_find(v, q->ns);
     q->rc = check_read(v, &q->context, q->ns, q->cas, &q->error);
+    if (q->rc == ERR_OK && node_has_lost_replica(v->node, key))
+        q->rc = eventual_redirect(v, q->ns, q->key, &q->hint, &q->error);
     if (q->rc != ERR_OK) {
         q->done(q);
         return;
@@ -471,7 +473,12 @@ void node_eventual_scan(void *self, struct region_scan *s)
     s->hint = (struct region_hint){ 0 };
     s->error = (struct err){ 0 };
     struct eventual_function *function = eventual_function_find(v, s->args.ns);
+    uint8_t room[KEYS_LEN_MAX], encoded[EVENTUAL_KEY_MAX];
+    struct bytes first = region_scan_key(&s->args, room);
     s->rc = check_read(v, &s->context, s->args.ns, s->args.cas, &s->error);
+    if (s->rc == ERR_OK &&
+        node_has_lost_replica(v->node, eventual_encode_key(s->args.ns, first, encoded)))
+        s->rc = eventual_redirect(v, s->args.ns, first, &s->hint, &s->error);
     if (s->rc != ERR_OK) {
         s->done(s);
         return;

@@ -13,8 +13,6 @@
 #include "eventual_int.h"
 #include "fields/storepb.h"
 #include "node_int.h"
-#include "pd/check_proposal.h"
-#include "pd/report.h"
 #include "storage/damage.h"
 #include "storage/log.h"
 
@@ -93,19 +91,6 @@ static err_t check_size(const struct node_eventual *v, const struct command *c, 
                      size, max);
 }
 
-/* Returns true if the PD leader has told of a later epoch of the key's region without this store. A store that has
- * missed the removal of its replica may be one that a hard rule forbids. */
-static bool has_lost_replica(const struct node *n, struct bytes key, const struct region_info *own)
-{
-    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    struct pd_region_location location;
-    struct pd_report told;
-    return m->admissions.newest != 0 && pd_metadata_locate(m, key, &location) &&
-           pd_report_read_region(location.region, &told, NULL) == ERR_OK &&
-           told.region.conf_ver > own->conf_ver &&
-           pd_check_find_peer(&told.region, n->node_id) == NULL;
-}
-
 /* Returns an error if this store has no replica of the key's region: clients could not read the write here. */
 static err_t check_replica(const struct node_eventual *v, const struct command *c, struct err *e)
 {
@@ -113,7 +98,7 @@ static err_t check_replica(const struct node_eventual *v, const struct command *
     struct region_info info;
     struct bytes key = eventual_encode_key(c->namespace_id, c->key, encoded);
     if (region_info_at(v->node->regions, key, &info) == ERR_OK && !info.broken &&
-        !has_lost_replica(v->node, key, &info))
+        !node_has_lost_replica(v->node, key))
         return info.damaged ? storage_check_command(v->node->store, info.id, c, e) : ERR_OK;
     return err_set(e, ERR_REGION_NOT_FOUND, "no replica of the key's region is on this store");
 }

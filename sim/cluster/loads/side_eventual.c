@@ -72,7 +72,7 @@ static struct replica replica_of(struct side_load *load, unsigned node, struct b
     uint8_t encoded[4 + KEYS_LEN_MAX];
     store_u32_be(encoded, SIDE_NS_EVENTUAL);
     memcpy(encoded + 4, key.data, key.len);
-    if (n == NULL ||
+    if (n == NULL || node_has_lost_replica(n, bytes_from(encoded, 4 + key.len)) ||
         region_info_at(node_regions(n), bytes_from(encoded, 4 + key.len), &info) != ERR_OK)
         return (struct replica){ 0 };
     return (struct replica){ info.peer_id, info.version, info.broken, info.serial };
