@@ -138,6 +138,6 @@ run 0 shows 'length == 8 and all(.gap_from == null)'
 run 1 timeout 60 "$f" backup follow "$repo" && errs 'backup retire'
 
 case_of 'a report without an id is refused'
-run 3 report && errs 'names no repository id'
+run 1 report && errs 'names no repository id'
 [ "$failures" = 0 ] || tail -n 30 "$tmp/follower" "$tmp/other"
 finish
