@@ -103,7 +103,6 @@ function Tx:ttl(key)
     return tostring(version) == tostring(expiry.lease_version) and self:ttl(expiry.lease_key) or 1
   end
   if not expiry.expires then return expiry.ttl_ms or math.huge end
-  if row.ttl_ms == 0 then error('UPGRADE_REQUIRED: the store of this key is too old to tell its time to live', 0) end
   table.insert(self.reads, { kind = EXPIRY, key = key, version = row.expires })
   return math.max(row.ttl_ms, write and write.kind == TOUCH and write.ttl_ms or 0)
 end
