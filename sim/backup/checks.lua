@@ -99,10 +99,10 @@ end
 local function check_time(pair, ms)
   local first, restored, backup_ms = pair.first, restore(pair, ms)
   local is_right = first:is_same(restored, first:state_at(ms)) or first:is_same(restored, first:state_at(ms - 1))
-    or may_mix(pair, backup_ms, ms)
   for _, rollback in ipairs(first.rollbacks) do
     is_right = is_right or rollback.from_ms <= ms and ms <= rollback.to_ms and first:is_same(restored, first:state_at(rollback.to_ms))
   end
+  is_right = is_right or may_mix(pair, backup_ms, ms)
   pair.world:check(is_right, '%s is listed, and restores\n  %s\nbut the cluster had\n  %s', time(ms), restored, first:state_at(ms))
   pair.world:count 'restores'
 end
