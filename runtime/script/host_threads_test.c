@@ -187,7 +187,8 @@ TEST(threads_requests_of_cancelled_remote_statements_are_limited)
     CHECK_OK(script_session_open_remote(f->host, "user:bob", &remote, &e), e);
     for (int i = 0; i < 16; i++)
         CHECK_EQ(eval_and_cancel(f, remote, "tso()").rc, ERR_CANCELLED);
-    CHECK_CONTAINS(eval_and_cancel(f, remote, "tso()").text, "cancelled statements still run");
+    struct answer refused = eval_and_cancel(f, remote, "tso()");
+    CHECK_CONTAINS(refused.text, "cancelled statements still run");
     CHECK_EQ(eval_and_cancel(f, local, "status()").rc, ERR_OK);
     answer_held(f);
     CHECK_EQ(eval_and_cancel(f, remote, "status()").rc, ERR_OK);

@@ -485,9 +485,10 @@ TEST(a_read_error_that_passes_costs_nothing)
     single_free(&s, path);
 }
 
+/* RocksDB calls a compaction pending even while it is held. */
 static bool compacts(const struct single *s)
 {
-    return engine_rocks_property_sum(s->store->engine, "rocksdb.compaction-pending") > 0 ||
+    return !s->store->engine->space.is_held[ENGINE_DEFAULT] ||
            engine_rocks_property(s->store->engine, "rocksdb.num-running-compactions") > 0;
 }
 
