@@ -51,7 +51,7 @@ describe('the settings of a namespace', function()
     assert.equal(EXACT, restore('copy', stored):call('text', ID))
   end)
 
-  it('let no client write the keys of a table with indexes, also after a restore or a restart', function()
+  it('let no client write the keys of a table with indexes, also after a restore', function()
     local row = require('flotilla.keys').encode('t', 1)
     local function write(namespace) return tostring(select(2, pcall(c.put, c, row, '', namespace))) end
     app:put(row, '')
@@ -59,9 +59,6 @@ describe('the settings of a namespace', function()
     app:push { ['tables.lua'] = FILES['tables.lua']:gsub(' } }$', ", indexes = { by_id = { 'id' } } } }") }
     restore('copy', c:admin('app.export', { namespace_id = app.id }).files)
     for _, namespace in ipairs { 'app', 'copy' } do assert.matches('FAILED_PRECONDITION', write(namespace)) end
-    c:kill(1)
-    c:start(1)
-    assert.matches('FAILED_PRECONDITION', write 'app') -- the store has yet to fetch the app
   end)
 
   it('stay as they are where a push does not name them, also after a time without an app', function()

@@ -275,21 +275,34 @@ describe('the copy of the states', function()
   local STATE, c = keys.encode('.tables', 't'), nil
   after_each(function() c:close() end)
 
-  it('serves a table without the region of its state, also after restarts', function()
+  local function restart_without_region_1(all)
     local stores = {}
     for i = 1, 6 do stores[i] = { labels = { area = i <= 3 and 'us' or 'eu' } } end
     c = sim.cluster { stores = stores, rules = { areas = [[
       local t = { namespace = 'app', table = 't' }
       return { { name = 'eu', scope = t, may_hold = function(store) return store.labels.area == 'eu' end },
         { name = 'us', except = t, may_hold = function(store) return store.labels.area == 'us' end } }]] } }
-    local app = c:app(files(UNIQUE))
+    local app = c:app(all)
     c:settle()
     c:split(keys.encode('t.x', 2), 'app')
     for store = 1, 6 do c:kill(store) end
     for store = 4, 6 do c:start(store) end
     c:run(15)
+    return app
+  end
+
+  it('serves a table without the region of its state, also after restarts', function()
+    local app = restart_without_region_1(files(UNIQUE))
     app:call('fill', 1, 3)
     assert.same({ false, 1, 3 }, { put(app, 4, 3), app:call('find', 1), app:call('find', 3) })
+  end)
+
+  it('refuses a plain write on a store that has not fetched the app yet', function()
+    local all = files(UNIQUE)
+    all['tables.lua'] = all['tables.lua']:gsub(' plain_writes = true,', '')
+    local app, row = restart_without_region_1(all), keys.encode('t', 1)
+    assert.is_false(c.core:op('get', row, nil, app.id))
+    assert.equal('FAILED_PRECONDITION', select(3, c.core:op('put', row, '', app.id)))
   end)
 
   local function with_snapshot(indexes)
