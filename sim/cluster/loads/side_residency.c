@@ -20,6 +20,7 @@
 #include <limits.h>
 #include <stdlib.h>
 
+#include "base/hlc.h"
 #include "base/msgpack.h"
 #include "base/must.h"
 #include "base/value_msgpack.h"
@@ -66,6 +67,8 @@ struct residency {
         uint64_t seq; /* of the present call */
         unsigned replies;
         bool runs, is_done;
+        bool is_forgotten;        /* by its region, during the last call */
+        uint64_t calls, doubtful; /* `doubtful`: those that ended so, since the last reply */
     } apps[APPS];
 };
 
@@ -258,13 +261,20 @@ static void called(struct side_load *load, size_t item, err_t rc, struct bytes r
     struct value *results = NULL;
     const PbCallResponse *m = rc == ERR_OK ? PB_DECODE(CallResponse, response, &arena, NULL) : NULL;
     app->runs = false;
+    if (rc == ERR_SESSION_EXPIRED && !app->is_done) { /* like a client, it goes on from the clock */
+        app->seq = hlc_pack(env_wall(sim_cluster_client_env(load->cluster, 0)) / MS, 0);
+        app->is_forgotten = true;
+        app->doubtful++;
+    }
     app->is_done = app->is_done || rc == ERR_OK || rc == ERR_RESULT_LOST;
     if (m != NULL && value_msgpack_decode(from_pb(m->result), &results, NULL) == ERR_OK) {
         const struct value *first = &results->items[0];
         uint64_t count = first->kind == VALUE_U64 ? first->u64 : (uint64_t)first->number;
         app->replies++;
-        if (count != app->seq)
-            side_fail(load, "call %u has counted to %u", (unsigned)app->seq, (unsigned)count);
+        if (count > app->calls || count + app->doubtful < app->calls)
+            side_fail(load, "call %u has counted to %u", (unsigned)app->calls, (unsigned)count);
+        app->calls = count;
+        app->doubtful = 0;
     }
     value_free(results);
     arena_free(&arena);
@@ -285,8 +295,11 @@ static void call(struct residency *s, size_t item)
         side_send(load, side_random_node(load), NET_GET_NAMESPACE, &body, item, app_found);
         return;
     }
-    bool is_new = app->seq == 0 || (app->is_done && prng_chance(&load->prng, 2, 3));
+    bool is_new =
+        app->seq == 0 || app->is_forgotten || (app->is_done && prng_chance(&load->prng, 2, 3));
+    app->is_forgotten = false;
     app->seq += is_new;
+    app->calls += is_new;
     app->is_done = app->is_done && !is_new;
     msgpack_put_list(&w, 1);
     msgpack_put_str(&w, BYTES(secrets[item]));
