@@ -51,7 +51,8 @@ build_released() {
     }
     rm -rf "$tree"
     git clone -q "$root" "$tree" && git -C "$tree" checkout -q "$commit" || die 'no copy of the released version'
-    (cd "$tree" && cmake --preset release && cmake --build --preset release -j"$(nproc)" --target flotilla) \
+    # Today's compiler has warnings that would stop an old release.
+    (cd "$tree" && CFLAGS=-w cmake --preset release && cmake --build --preset release -j"$(nproc)" --target flotilla) \
         >"$tree.log" 2>&1 || die "the released version does not build: see $tree.log"
 }
 

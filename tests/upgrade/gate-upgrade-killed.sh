@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The full stop at its worst: kills a cluster of the first release during splits, merges and moves, and migrates its data.
 #
-#   tests/upgrade/gate-upgrade-killed.sh [ROUNDS [RELEASED_PROGRAM]]      default: 2 rounds; builds release 0.1, once
+#   tests/upgrade/gate-upgrade-killed.sh [ROUNDS [RELEASED_PROGRAM]]      default: 2 rounds; builds 0.1 and 0.7, once
 #
 # Each kill ends all four nodes of a new cluster at once, while a client writes. Then this version must open the stores,
 # have every acknowledged write, make all regions healthy, hold equal replicas, and log no error.
@@ -22,6 +22,10 @@ rounds=${1:-2} released=${2:-}
 . "$(dirname "$0")/../lib/lib-upgrade.sh"
 machine_library=${MACHINE_LIBRARY:-$root/build/release/lib/libmachine.so}
 [ -r "$machine_library" ] || die "there is no $machine_library: run make build-all first"
+# Today's client refuses the first release, and that of 0.7 does not.
+client_tree=$(build_released 0.7 && echo "${released%/build/release/*}") &&
+    cmake --build "$client_tree/build/release" --target libflotilla >/dev/null || die 'no client of release 0.7'
+old_luajit=(env "FLOTILLA_LIBRARY=$client_tree/build/release/lib/libflotilla.so" luajit)
 [ -n "$released" ] || build_released
 
 stores=(1 2 3 4)
@@ -33,7 +37,7 @@ config="storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, region = { copy
 # The areas of region-changer.lua. The first gets 4.5 MiB, so that its snapshot takes seconds.
 areas=(moved{1..4} split{1..8}) large_keys=(moved1/{1..9}) all_keys=({moved{1..4},split{1..8}}/{1..9})
 
-writer() { luajit "$root/tests/lib/recorded-writer.lua" "$1" "$FLOTILLA_ENDPOINT" "${@:2}"; }
+writer() { "${old_luajit[@]}" "$client_tree/tests/lib/recorded-writer.lua" "$1" "$FLOTILLA_ENDPOINT" "${@:2}"; }
 
 # set_sync_ms STORE MS: makes each sync of the store take MS longer, up to 255. Writes in place: the node maps the file.
 set_sync_ms() {
@@ -61,9 +65,9 @@ start_released_cluster() {
 
 change_regions_and_kill() {
     local i clients ms=$((1500 + RANDOM % 2500))
-    luajit "$root/tests/lib/recorded-writer.lua" write "$FLOTILLA_ENDPOINT" "${all_keys[@]}" >"$dir/written" &
+    "${old_luajit[@]}" "$client_tree/tests/lib/recorded-writer.lua" write "$FLOTILLA_ENDPOINT" "${all_keys[@]}" >"$dir/written" &
     clients=($!)
-    luajit "$root/tests/lib/region-changer.lua" "$FLOTILLA_ENDPOINT" $RANDOM &
+    "${old_luajit[@]}" "$client_tree/tests/lib/region-changer.lua" "$FLOTILLA_ENDPOINT" $RANDOM &
     clients+=($!)
     sleep "$((ms / 1000)).$(printf %03d $((ms % 1000)))"
     # With slow disks a change takes longer, and the stores apply it at different times.
