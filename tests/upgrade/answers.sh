@@ -4,7 +4,7 @@
 #   tests/upgrade/answers.sh [RELEASED_PROGRAM [PART...]]     default: builds the last release from the history, once; all parts
 #
 # Each run has its own node and folder. The release's run is compared with two others: `today`, and `mixed`, in which the
-# released program talks to today's node. All nodes have leases, because 0.7 previews no cluster without them.
+# released program talks to today's node. All nodes have leases, as those of 0.7 have by default.
 released=${1:-} parts=("${@:2}")
 # shellcheck source=../setup.sh
 . "$(dirname "$0")/../setup.sh"
@@ -22,6 +22,7 @@ export FLOTILLA_ENDPOINT=unix:$tmp/no-node
 
 # ---- For the lines of answers.txt ----
 flotilla() { "$program" ${format:+-o "$format"} "$@"; }
+previewing() { program=$flotilla flotilla "$@"; } # 0.7 cannot read today's captures
 json() { "$program" -o json "${@:2}" | jq -r "$1"; }
 soon() { failures=0 && until_does "$@" && ((failures == 0)); }
 redis() { redis-cli -e --no-raw -p "$redis_port" "$@" 2>&1; }
