@@ -107,9 +107,9 @@ struct region_store *node_regions(struct node *n);
 struct storage *node_storage(struct node *n);
 struct pd *node_pd(struct node *n);
 const struct pd_metadata *node_metadata(struct node *n); /* what it has from the PD leader */
-/* Returns true if the PD leader has told of a later epoch of the encoded key's region without this store, which has
- * missed the removal of its replica. Eventual namespaces do not use it: it falls behind, and a hard rule may
- * forbid it. */
+/* Returns true if this store still has a replica of the encoded key's region, although the PD leader has reported its
+ * removal. Eventual namespaces must not use such a replica: its rows are outdated, and a hard rule may forbid the
+ * store. */
 bool node_has_lost_replica(const struct node *n, struct bytes key);
 /* Returns the number of writes of eventual namespaces that are pending on this store. */
 uint64_t node_pending_writes(const struct node *n);

@@ -72,7 +72,7 @@ void disk_account_looked(struct disk_account *a, const struct disk_look *look)
     a->has_looked = true;
     a->at_rest = look->is_busy ? u64_min(a->at_rest, both) : both;
     a->idle_looks = look->is_busy ? 0 : (unsigned)u64_min(a->idle_looks + 1, RESTING_LOOKS);
-    /* Only a look waives. Between two, the free space may shrink by the output of a compaction that has just begun. */
+    /* The waiver changes only here. Between two looks, a compaction that has just begun may take free space. */
     uint64_t spare = less(disk_account_room(a, DISK_FOR_FILE), a->margin / MARGIN_STEPS);
     a->waived = u64_max(look->second, a->idle_looks < RESTING_LOOKS
                                           ? 0

@@ -77,7 +77,7 @@ static bool has_writes_older_than(struct region *r, uint64_t ms)
     bool confirmed = rs->clock.confirmed && (rs->clock.ignores_jumps || region_is_alone(r));
     if (rs->config.max_offset_ms != 0 && !confirmed)
         return false;
-    /* Stamps ignore a jump of the wall clock, but after a pause of the machine only that is right. */
+    /* Stamps ignore jumps of the wall clock. But after a pause of the machine, only the wall clock is right. */
     uint64_t now_ms = u64_max(hlc_physical(region_hlc(rs)), env_wall(rs->env) / MS);
     /* at least 1 ms, because the safe time 0 says nothing */
     uint64_t oldest = hlc_pack(now_ms > ms ? now_ms - ms : 1, 0);

@@ -12,8 +12,8 @@
  * the stand-in fails, the fetch begins anew with the leader's. A repeated request may begin a second stand-in, with
  * later rows. So each has an id of its own, by which its parts are fetched.
  *
- * If the disk has no room for the file and its rows beside the older replica, that would never get the deletes that
- * free the disk. So it gives way: a snapshot is installed without a file. This deletes the rows, and keeps the vote.
+ * If the file and its rows do not fit beside the older replica, the store would never get the deletes that free its
+ * disk. So the replica gives way: a snapshot is installed without a file. This deletes the rows, and keeps the vote.
  *
  * A snapshot is allowed if it may replace all regions that overlap its range (region_install_is_allowed). A region that
  * must apply a split or a merge first may not be replaced: the snapshot is refused, and the leader offers another one

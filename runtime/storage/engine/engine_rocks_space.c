@@ -717,7 +717,8 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
         uint64_t below = most_writes_below(&f, is_roomy), need = u64_max(upper, below);
         second = u64_max(second, u64_min(largest, need));
         largest = u64_max(largest, need);
-        f.fits = engine_rocks_lacking(engine, need) == 0; /* on a short disk they take turns */
+        /* on a short disk, only one compaction runs at a time */
+        f.fits = engine_rocks_lacking(engine, need) == 0;
         automatic = u64_max(automatic, f.fits ? need : 0);
         bool goes_on = all->is_running && !s->is_held[id] && s->level0[id] >= LEVEL0_EAGER;
         prepare_family(&f, goes_on);
