@@ -18,6 +18,8 @@ static const struct {
     { "Disk quota exceeded", FAULT_NO_SPACE, ERR_RESOURCE_EXHAUSTED },
     { "Too many open files", FAULT_NO_RESOURCE, ERR_RESOURCE_EXHAUSTED },
     { "Cannot allocate memory", FAULT_NO_RESOURCE, ERR_RESOURCE_EXHAUSTED },
+    /* another thread has met one of these, and has paused the engine */
+    { "Shutdown in progress", FAULT_NO_RESOURCE, ERR_RESOURCE_EXHAUSTED },
 
     { "Permission denied", .kind = FAULT_FORBIDDEN },
     { "No such file", .kind = FAULT_MISSING },

@@ -191,6 +191,26 @@ TEST(a_shortage_differs_from_a_failed_sync)
     db_free(&db);
 }
 
+TEST(a_stalled_write_that_a_pause_ends_has_met_a_shortage)
+{
+    const char *names[] = { "level0_file_num_compaction_trigger", "level0_slowdown_writes_trigger",
+                            "level0_stop_writes_trigger" };
+    const char *values[] = { "1", "1", "1" };
+    struct db db = db_new();
+    struct err e = { 0 };
+    char *text = NULL;
+    fill(&db, 1);
+    rocksdb_cancel_all_background_work(db.engine->db, /* wait */ 1);
+    rocksdb_set_options_cf(db.engine->db, db.engine->handles[ENGINE_DEFAULT], 3, names, values,
+                           &text);
+    CHECK(text == NULL);
+    rocksdb_put(db.engine->db, db.engine->writing, "k", 1, "v", 1, &text);
+    CHECK(text != NULL);
+    check_fault(engine_rocks_error(&e, text, "a write"), &e, FAULT_NO_RESOURCE,
+                ERR_RESOURCE_EXHAUSTED);
+    db_free(&db);
+}
+
 TEST(an_unknown_text_proves_nothing)
 {
     static const char text[] =
