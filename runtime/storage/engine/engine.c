@@ -59,15 +59,12 @@ err_t engine_find_current(struct env *env, const struct engine_config *config, b
                    config->path);
 }
 
-err_t engine_check_room_for_copy(const struct disk_account *account, struct env *env,
-                                 const char *path, uint64_t unflushed, struct err *e)
+err_t engine_claim_copy(struct disk_account *account, struct env *env, const char *path,
+                        uint64_t unflushed, uint64_t *ret, struct err *e)
 {
     uint64_t bytes = 0;
     bool is_dir;
     err_t rc = env_stat(env, path, &is_dir, &bytes, e);
-    uint64_t lacks = disk_account_lacks(account, env, path, DISK_FOR_ENGINE, bytes + unflushed);
-    if (rc != ERR_OK || lacks == 0)
-        return rc;
-    return err_set(e, ERR_DISK_FULL, "the disk lacks %ju bytes for a copy of \"%s\"",
-                   (uintmax_t)lacks, path);
+    *ret = bytes + unflushed;
+    return rc == ERR_OK ? disk_account_claim(account, env, path, DISK_FOR_ENGINE, *ret, e) : rc;
 }

@@ -14,9 +14,9 @@
 MUST_USE err_t engine_find_current(struct env *env, const struct engine_config *config, bool *found,
                                    struct err *e);
 
-/* ERR_DISK_FULL: the disk has no room for a copy of the file and a flush of `unflushed` bytes. */
-MUST_USE err_t engine_check_room_for_copy(const struct disk_account *account, struct env *env,
-                                          const char *path, uint64_t unflushed, struct err *e);
+/* Claims `*ret` bytes, like disk_account_claim(): for a copy of the file, and a flush of `unflushed` bytes. */
+MUST_USE err_t engine_claim_copy(struct disk_account *account, struct env *env, const char *path,
+                                 uint64_t unflushed, uint64_t *ret, struct err *e);
 
 /* Every batch writes its number to family `tick`: key "n", value u64 big-endian. */
 static inline struct bytes engine_tick_key(void)

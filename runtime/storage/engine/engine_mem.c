@@ -801,17 +801,20 @@ static err_t mem_ingest(struct engine *engine, enum engine_family family, const 
     if (rc != ERR_OK)
         return rc;
     env_lock_enter(engine->writing);
-    uint64_t pending = engine->pending.len;
+    uint64_t pending = engine->pending.len, claim;
     env_lock_leave(engine->writing);
-    rc = engine_check_room_for_copy(engine->front.tables.account, engine->env, path, pending, e);
+    rc = env_read_file(engine->env, path, SIZE_MAX, &rows, e);
     if (rc == ERR_OK)
-        rc = env_read_file(engine->env, path, SIZE_MAX, &rows, e);
-    if (rc != ERR_OK)
+        rc = engine_claim_copy(engine->front.tables.account, engine->env, path, pending, &claim, e);
+    if (rc != ERR_OK) {
+        buf_free(&rows);
         return err_is_shortage(rc) ? err_wrap(e, ERR_DISK_FULL, "could not ingest") : rc;
+    }
     mem_file_set_family(&rows, family);
     env_lock_enter(engine->writing);
     rc = add_durably(engine, &rows, e);
     env_lock_leave(engine->writing);
+    disk_account_settle(engine->front.tables.account, claim);
     return err_is_shortage(rc) ? err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not ingest") : rc;
 }
 

@@ -112,9 +112,15 @@ err_t engine_rocks_ingest(struct engine *engine, enum engine_family family, cons
         rc = link_file(engine, family, path, e);
     if (rc != ERR_CONFLICT)
         return rc;
-    rc = engine_check_room_for_copy(engine->front.tables.account, engine->env, path,
-                                    engine_rocks_unflushed_bytes(engine), e);
-    return rc == ERR_OK ? add_file(engine, family, path, /* moves */ false, e) : rc;
+    struct disk_account *account = engine->front.tables.account;
+    uint64_t claim;
+    rc = engine_claim_copy(account, engine->env, path, engine_rocks_unflushed_bytes(engine), &claim,
+                           e);
+    if (rc != ERR_OK)
+        return rc;
+    rc = add_file(engine, family, path, /* moves */ false, e);
+    disk_account_settle(account, claim);
+    return rc;
 }
 
 /* ---- Reading ---- */
