@@ -103,11 +103,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     uint8_t size;
     for (uint64_t ms = 1; take_u8(&in, &size) && take_bytes(&in, size, &step); ms += 300) {
         if (txn_side_decode(step, &side) || txn_row_decode(1, step, &side.row))
-            FUZZ_CHECK(txn_row_has_side(&side.row) || txn_row_due(&side.row, 1) == UINT64_MAX);
+            FUZZ_CHECK(txn_row_has_side(&side.row) || txn_row_is_unlisted(&side.row) ||
+                       txn_row_due(&side.row, 1) == UINT64_MAX);
         if (txn_step_check(step, &first, &last, NULL) != ERR_OK)
             continue;
         struct txn_step decoded;
         FUZZ_CHECK(txn_step_decode(step, &decoded));
+        decoded.saves_room = size % 2 == 0;
         if (!is_truthful(decoded.ops, &keys[1]))
             continue;
         bool call_fails = decoded.kind == TXN_CALL && txn_batch_is_blocked(whole, 1, &decoded);

@@ -48,6 +48,7 @@ static struct storage_size part_between(const struct storage_size *whole, struct
                                  .tombstones = to.tombstones - from.tombstones,
                                  .keys = to.keys - from.keys,
                                  .is_sampled = whole->is_sampled,
+                                 .has_unlisted = whole->has_unlisted,
                                  .unknown_ns = whole->unknown_ns };
     uint64_t half = part.bytes / 2, least_off = part.bytes / OFF_CENTRE_DIVISOR;
     struct storage_cut cut;

@@ -17,8 +17,9 @@ struct storage_size {
     /* The encoded key at which a split would make two halves of about equal size. It is strictly inside the range,
      * with rows on both sides. Empty: there is none. */
     struct buf middle;
-    struct buf cuts; /* packed, in the order of their keys */
-    bool is_sampled; /* not all rows were read */
+    struct buf cuts;   /* packed, in the order of their keys */
+    bool is_sampled;   /* not all rows were read */
+    bool has_unlisted; /* tombstones (txn/row.h) */
     /* The last namespace with versioned rows whose mode was not given, so that they all count as live; 0: none. */
     uint32_t unknown_ns;
 };
@@ -29,6 +30,7 @@ struct storage_growth {
     int64_t bytes, live, tombstones, keys; /* by steps */
     /* what steps have added plus what they have removed: of `bytes`, or of `live` if that is more */
     uint64_t shifted;
+    uint64_t unlisted; /* tombstones of this kind that steps have written */
     uint64_t other_bytes, other_commands;
     uint64_t other_deletes; /* among these commands */
 };

@@ -146,8 +146,9 @@ MUST_USE err_t storage_entry_add(struct buf *ret, enum command_kind kind, struct
 MUST_USE err_t storage_entry_continue(struct buf *ret, enum command_kind kind, struct bytes body);
 /* Lets the command at the offset `at` leap. The entry keeps its greatest `leap`. Needs cluster version 8. */
 void storage_entry_leap(struct buf *ret, size_t at, uint32_t leap);
-/* Marks the command at the offset `at` as placed. Needs cluster version 8. */
+/* These mark the command at the offset `at` as placed, or as saving room. Both need cluster version 8. */
 void storage_entry_place(struct buf *ret, size_t at);
+void storage_entry_save_room(struct buf *ret, size_t at);
 void storage_entry_end(struct buf *ret, uint16_t count);
 /* bytes before the commands of an entry, and before the body of each command */
 enum { STORAGE_ENTRY_HEADER = 24, STORAGE_COMMAND_HEADER = 8 };

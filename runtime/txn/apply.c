@@ -83,8 +83,10 @@ static void follow(const struct run *r, struct txn_slot *s, struct txn_row *row,
 static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kind kind,
                     struct txn_row row)
 {
-    if (kind != TXN_CHANGE_SILENT)
+    if (kind != TXN_CHANGE_SILENT) {
         row.changed = r->stamp;
+        row.saves_room = !row.live && r->step.saves_room;
+    }
     if (kind != TXN_CHANGE_SILENT || (row.live && row.expires != s->row.expires))
         follow(r, s, &row, /* is_touch */ kind == TXN_CHANGE_SILENT);
     row.timer = s->row.timer;
@@ -97,6 +99,7 @@ static void set_row(const struct run *r, struct txn_slot *s, enum txn_change_kin
                                  .stamp = r->stamp,
                                  .lock = row.lock,
                                  .due = txn_row_due(&row, r->step.retention_s),
+                                 .is_unlisted = txn_row_is_unlisted(&row),
                                  .lease = row.lease,
                                  .timer = row.timer,
                                  .is_of_batch = r->step.kind == TXN_CALL };

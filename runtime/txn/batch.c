@@ -207,6 +207,7 @@ void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s)
     b->growth.live += s->counted_live - live;
     b->growth.tombstones += (s->counted_live == 0 ? s->counted_bytes : 0) - (live == 0 ? bytes : 0);
     b->growth.rows += s->counted_rows - rows;
+    b->growth.unlisted += txn_row_is_unlisted(&s->row);
     b->growth.shifted +=
         u64_max((uint64_t)llabs(s->counted_bytes - bytes), (uint64_t)llabs(s->counted_live - live));
     if (!s->row_unreported) {

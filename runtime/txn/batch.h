@@ -47,7 +47,8 @@ struct txn_result {
 struct txn_growth {
     int64_t bytes, rows;
     int64_t live, tombstones; /* parts of `bytes` (txn_row_live_bytes()) */
-    uint64_t shifted; /* what was added plus what was removed: of `bytes`, or of `live` if more */
+    uint64_t shifted;  /* what was added plus what was removed: of `bytes`, or of `live` if more */
+    uint64_t unlisted; /* changes that have left such a tombstone */
 };
 
 struct txn_batch;

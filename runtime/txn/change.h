@@ -27,7 +27,8 @@ struct txn_change {
     bool previous_lost;
     /* the key's state after the change */
     struct txn_lock lock;
-    uint64_t due; /* txn_row_due() */
+    uint64_t due;     /* txn_row_due() */
+    bool is_unlisted; /* txn_row_is_unlisted() */
     struct txn_lease lease;
     struct txn_timer timer;
     bool is_of_batch; /* a TXN_CALL has made it */

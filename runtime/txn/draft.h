@@ -209,6 +209,7 @@ struct txn_draft_attempt {
         written; /* the keys to lock, with their checks; `home` too, if there are any */
     struct txn_span *ranges;
     uint32_t range_count, range_cap;
+    uint64_t rewritten_bytes; /* the locks write at least so many bytes of values again */
 };
 /* The caller frees the arrays. Their bytes are the draft's. */
 void txn_draft_prepare(struct txn_draft *d, struct bytes home, struct txn_draft_attempt *ret);

@@ -24,6 +24,16 @@ static bool needs_lock(const struct txn_draft *d, const struct txn_entry *entry)
            (entry->read != 0 && d->reads[entry->read - 1].is_whole);
 }
 
+/* Returns the size of the value that the key had before the call, or `unknown`. */
+static uint32_t old_bytes_of(const struct txn_draft *d, const struct txn_entry *entry,
+                             uint32_t unknown)
+{
+    const struct txn_edit *edit = txn_draft_edit_of(d, entry);
+    if (edit != NULL)
+        return edit->was_known ? (uint32_t)edit->before.value.len : unknown;
+    return entry->is_known ? (uint32_t)entry->row.value.len : unknown;
+}
+
 static void add_ops(const struct txn_draft *d, const struct txn_entry *entry, bool locks,
                     struct txn_op_list *list)
 {
@@ -37,9 +47,7 @@ static void add_ops(const struct txn_draft *d, const struct txn_entry *entry, bo
     if (op.write == TXN_WRITE_KEEP && deletes_ended(d, entry))
         op.write = TXN_WRITE_DELETE;
     if (locks)
-        op.old_bytes = (edit != NULL ? edit->was_known : entry->is_known)
-                           ? (uint32_t)before->value.len
-                           : TXN_VALUE_MAX;
+        op.old_bytes = old_bytes_of(d, entry, /* unknown */ TXN_VALUE_MAX);
     if (ended != NULL && ended->check == TXN_CHECK_ENDED) {
         op.check = ended->check;
         op.number = ended->number;
@@ -97,8 +105,10 @@ void txn_draft_prepare(struct txn_draft *d, struct bytes home, struct txn_draft_
     for (const struct txn_entry *at = d->table.head->next[0]; at != NULL; at = at->next[0]) {
         if (at->ended != 0 && d->ended.ops[at->ended - 1].check == TXN_CHECK_ENDED)
             add(&ret->ended, d->ended.ops[at->ended - 1]);
-        if (at == d->primary || needs_lock(d, at))
+        if (at == d->primary || needs_lock(d, at)) {
             add_ops(d, at, /* locks */ true, &ret->written);
+            ret->rewritten_bytes += old_bytes_of(d, at, /* unknown */ 0);
+        }
     }
     for (uint32_t i = 0; i < d->read_count; i++)
         if (!d->reads[i].is_key)

@@ -7,7 +7,7 @@
 
 enum { FORMAT = 1 };
 enum { STATE_DELETED = 0, STATE_LIVE = 1, STATE_EXPIRED = 2, STATE_BITS = 3 };
-enum { HAS_TIMER = 4, HAS_HISTORY = 8, IS_TOUCHED = 16, KNOWN_BITS = 31 };
+enum { HAS_TIMER = 4, HAS_HISTORY = 8, IS_TOUCHED = 16, SAVES_ROOM = 32, KNOWN_BITS = 63 };
 
 static void append_head(struct buf *out, const struct txn_row *row)
 {
@@ -15,7 +15,8 @@ static void append_head(struct buf *out, const struct txn_row *row)
     unsigned state = row->live ? STATE_LIVE : row->expired ? STATE_EXPIRED : STATE_DELETED;
     bool has_history = row->committed != 0 || row->lock.stamp != 0;
     txn_put_number(out, state | (row->timer.id != 0 ? HAS_TIMER : 0) |
-                            (has_history ? HAS_HISTORY : 0) | (row->touched ? IS_TOUCHED : 0));
+                            (has_history ? HAS_HISTORY : 0) | (row->touched ? IS_TOUCHED : 0) |
+                            (row->saves_room ? SAVES_ROOM : 0));
     txn_put_number(out, row->changed);
     txn_put_number(out, row->expires);
     txn_put_lease(out, &row->lease);
@@ -78,12 +79,14 @@ static bool take_head(struct bytes *in, uint64_t version, struct txn_row *ret)
 {
     uint8_t format, state;
     if (version == 0 || !take_u8(in, &format) || format != FORMAT || !take_u8(in, &state) ||
-        state > KNOWN_BITS || (state & STATE_BITS) > STATE_EXPIRED)
+        state > KNOWN_BITS || (state & STATE_BITS) > STATE_EXPIRED ||
+        (state & (SAVES_ROOM | STATE_LIVE)) == (SAVES_ROOM | STATE_LIVE))
         return false;
     *ret = (struct txn_row){ .version = version,
                              .touched = (state & IS_TOUCHED) != 0,
                              .live = (state & STATE_BITS) == STATE_LIVE,
-                             .expired = (state & STATE_BITS) == STATE_EXPIRED };
+                             .expired = (state & STATE_BITS) == STATE_EXPIRED,
+                             .saves_room = (state & SAVES_ROOM) != 0 };
     return take_varint(in, &ret->changed) && take_varint(in, &ret->expires) &&
            txn_take_lease(in, &ret->lease) && txn_take_lock(in, &ret->lock) &&
            (ret->lock.attempt == 0 || ret->lock.primary.len > 0) &&
@@ -125,8 +128,9 @@ bool txn_side_decode(struct bytes stored, struct txn_side *ret)
 
 bool txn_row_has_side(const struct txn_row *row)
 {
-    return row->version != 0 && (!row->live || row->expires != 0 || row->lease.key.len > 0 ||
-                                 row->lock.attempt != 0 || row->timer.id != 0);
+    return row->version != 0 &&
+           ((!row->live && !row->saves_room) || row->expires != 0 || row->lease.key.len > 0 ||
+            row->lock.attempt != 0 || row->timer.id != 0);
 }
 
 bool txn_row_is_overdue(const struct txn_row *row, uint64_t stamp)

@@ -8,7 +8,10 @@
  *   history         changed - committed | ordinal | lock stamp   if it has the bit 8; cluster version 4
  *
  * The side row exists while the key has a lock, an expiry, a lease or a timer, or is a tombstone. So the sweeper finds
- * its work without reading other keys. Readers need only the versioned row. Decoded bytes point into the input. */
+ * its work without reading other keys. On a full disk a delete must not take space, so it leaves an *unlisted*
+ * tombstone, which needs no side row (the bit 32; cluster version 8).
+ *
+ * Readers need only the versioned row. Decoded bytes point into the input. */
 #pragma once
 
 #include "base/buf.h"
@@ -50,6 +53,7 @@ struct txn_row {
     bool touched;     /* only the expiry differs from that state */
     bool live;        /* false: a tombstone, or no row */
     bool expired;     /* a tombstone that an expiry or the end of a lease has left */
+    bool saves_room;  /* a tombstone that is unlisted while it has no lock and no timer */
     struct txn_lease lease;
     struct txn_lock lock;
     struct txn_timer timer;
@@ -76,6 +80,10 @@ static inline uint64_t txn_row_since(const struct txn_row *row)
     return row->committed != 0 ? row->committed : row->changed;
 }
 bool txn_row_has_side(const struct txn_row *row);
+static inline bool txn_row_is_unlisted(const struct txn_row *row)
+{
+    return row->saves_room && !txn_row_has_side(row);
+}
 /* Returns the stored size of a key's row and side row, each with the key, but without the write and the keys that a
  * lock keeps in the side row. The value need not be loaded. */
 size_t txn_row_bytes(const struct txn_row *row, size_t key_len);

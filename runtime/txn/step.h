@@ -135,6 +135,8 @@ struct txn_step {
     uint32_t retention_s; /* of the namespace; every step needs it */
     /* Its changes keep the states that they replace. TXN_FINISH does as TXN_LOCK has said. Cluster version 4 */
     bool keeps_history;
+    bool
+        saves_room; /* its tombstones are unlisted (row.h). This is a flag of its command, and not encoded */
     struct txn_lock lock;
     struct bytes keys; /* LOCK: all written keys of the attempt (txn_put_key()) */
     err_t outcome;     /* DECIDE, CALL: a code of the wire */

@@ -102,13 +102,16 @@ static bool may_fill(struct mode mode, enum command_fill fill)
 }
 
 /* Such rows keep their versions and stamps, and go only into a namespace that nobody uses yet. */
-static err_t check_txn_row(const struct storage_namespace *ns, struct command *c)
+static err_t check_txn_row(struct node_pd_client *pd_client, const struct storage_namespace *ns,
+                           struct command *c)
 {
     struct txn_side side;
     if (!ns->restoring || c->fill == COMMAND_FILL_EVENTUAL || c->fill == COMMAND_FILL_MERGED)
         return ERR_FAILED_PRECONDITION;
     if (!decode_txn_row(c, &side))
         return ERR_INVALID_ARGUMENT;
+    if (side.row.saves_room && node_pd_client_version(pd_client) < PD_VERSION_UNLISTED)
+        return ERR_UPGRADE_REQUIRED;
     const uint64_t stamps[] = { side.row.version, side.row.changed, side.row.committed,
                                 side.row.lock.stamp, side.row.lock.commit };
     c->client_hlc = 0;
@@ -126,7 +129,7 @@ static err_t check_replacing_row(struct node_pd_client *pd_client,
     if (!node_is_standby_for(pd_client, c->namespace_id))
         return ERR_FAILED_PRECONDITION;
     if (ns != NULL && ns->mode.kind == MODE_TXN && !c->deleted)
-        return check_txn_row(ns, c);
+        return check_txn_row(pd_client, ns, c);
     c->client_hlc = ns != NULL ? stamp_of(ns, c) : 0;
     return ERR_OK;
 }
@@ -146,7 +149,7 @@ err_t node_check_restored_row(void *self, struct command *c)
     if (c->fill >= COMMAND_REPLACE_RAW)
         return check_replacing_row(pd_client, ns, c);
     if (ns != NULL && ns->mode.kind == MODE_TXN)
-        return check_txn_row(ns, c);
+        return check_txn_row(pd_client, ns, c);
     if (c->fill != COMMAND_FILL_NONE && (ns != NULL || c->namespace_id == 1))
         return may_fill(ns != NULL ? ns->mode : (struct mode){ .kind = MODE_STRONG }, c->fill)
                    ? ERR_OK

@@ -172,8 +172,14 @@ static bool places(void *node)
     return node_pd_client_places(((const struct node *)node)->pd_client);
 }
 
+static bool may_save_room(void *node)
+{
+    return node_pd_client_version(((const struct node *)node)->pd_client) >= PD_VERSION_UNLISTED;
+}
+
 void node_write_stop_install(struct node *n)
 {
-    region_store_set_gate(n->regions, (struct region_gate){ is_closed, check_write, opens_reserve,
-                                                            may_found, leap_of, places, n });
+    region_store_set_gate(n->regions,
+                          (struct region_gate){ is_closed, check_write, opens_reserve, may_found,
+                                                leap_of, places, may_save_room, n });
 }

@@ -5,6 +5,7 @@
 #include "base/hlc.h"
 #include "base/keys.h"
 #include "base/must.h"
+#include "base/u64.h"
 
 enum { LEASE_NAME_HEAD = 12 }; /* namespace and version, before the key */
 
@@ -23,7 +24,7 @@ void agenda_free(struct agenda *a)
 
 void agenda_part_init(struct agenda_part *p, struct agenda *a, struct spans *spans)
 {
-    *p = (struct agenda_part){ .agenda = a, .spans = spans };
+    *p = (struct agenda_part){ .agenda = a, .spans = spans, .unlisted_due = UINT64_MAX };
     map_init(&p->keys, a->leases.seed);
 }
 
@@ -222,7 +223,9 @@ uint64_t agenda_lookahead_ms(const struct agenda *a)
 static void leave_to_scan(struct agenda_part *p, const struct txn_change *key)
 {
     uint64_t due = is_leased(key) ? 0 : key->due, lead = hlc_pack(p->agenda->lead_ms, 0);
-    if (due != UINT64_MAX)
+    if (key->is_unlisted)
+        p->unlisted_due = u64_min(p->unlisted_due, due);
+    else if (due != UINT64_MAX)
         spans_note(p->spans, key->key, due > lead ? due - lead : 0);
 }
 

@@ -9,7 +9,8 @@
  * 2. An entry has its key's newest state. A page may be older than a change, so it replaces no entry, and while a page
  *    is read every change leaves one.
  * 3. If the keys with leases do not fit, they take turns: those of a living lease make room, and a scan finds them
- *    again. */
+ *    again.
+ * 4. Unlisted tombstones have no side rows, so they count in `unlisted_due` instead of a span. */
 #pragma once
 
 #include "base/heap.h"
@@ -34,8 +35,9 @@ struct agenda_part {
     struct agenda *agenda;
     struct map keys;
     struct heap entries;
-    struct spans *spans; /* borrowed */
-    bool reading;        /* the sweeper sets it while a page is read */
+    struct spans *spans;   /* borrowed */
+    uint64_t unlisted_due; /* UINT64_MAX: none was left to a scan */
+    bool reading;          /* the sweeper sets it while a page is read */
 };
 
 struct agenda_entry {

@@ -7,6 +7,7 @@
 #include "base/must.h"
 #include "queues.h"
 #include "read.h"
+#include "region/hold.h"
 #include "reserve.h"
 #include "stuck.h"
 
@@ -346,6 +347,25 @@ static void try_call(struct txn_pause *pause)
     attempt_in_turn(container_of(pause, struct txn_commit, pause));
 }
 
+/* Locks write the values of their keys again. Each step has a limit for that, but a call may have many steps. */
+static err_t check_room_for_locks(const struct txn_commit *c, struct err *e)
+{
+    struct region_store *regions = c->txn->node->regions;
+    uint64_t bytes = c->procedure->ops.rewritten_bytes;
+    uint8_t room[REGION_KEY_MAX];
+    struct region_info home;
+    if (bytes <= TXN_REWRITE_BYTES_MAX ||
+        region_info_at(regions, encode_key(&c->request, c->request.primary, room), &home) !=
+            ERR_OK ||
+        region_has_room_to_lock(regions, home.id, bytes))
+        return ERR_OK;
+    return err_set(
+        e, ERR_DISK_FULL,
+        "the disk is nearly full, and has no room to lock %ju MiB of values: nothing was done; "
+        "delete or change fewer keys at a time",
+        (uintmax_t)(bytes >> 20));
+}
+
 void txn_commit_call(struct node_txn *t, struct txn_call *call, uint32_t retention_s)
 {
     struct txn_commit *c = must_malloc(sizeof *c);
@@ -360,5 +380,9 @@ void txn_commit_call(struct node_txn *t, struct txn_call *call, uint32_t retenti
                               .retention_s = retention_s,
                               .newest = call->now,
                               .pause = { .resume = try_call, .awaits_release = true } };
-    attempt_in_turn(c);
+    struct err e;
+    if (check_room_for_locks(c, &e) == ERR_OK)
+        attempt_in_turn(c);
+    else
+        txn_commit_fail(c, e.code, e.msg);
 }

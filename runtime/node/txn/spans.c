@@ -106,6 +106,12 @@ void spans_begin_scan(struct spans *s, uint64_t until, struct bytes end, struct 
         put_key(runs, end);
 }
 
+void spans_put_run(struct buf *runs, struct bytes start, struct bytes end)
+{
+    put_key(runs, start);
+    put_key(runs, end);
+}
+
 bool spans_take_run(struct bytes *runs, struct bytes *start, struct bytes *end)
 {
     uint16_t len;

@@ -38,6 +38,7 @@ void spans_note(struct spans *s, struct bytes key, uint64_t due);
 
 /* Clears the spans that are due up to `until`, and appends the runs of them to `runs`. `end` is that of the range. */
 void spans_begin_scan(struct spans *s, uint64_t until, struct bytes end, struct buf *runs);
+void spans_put_run(struct buf *runs, struct bytes start, struct bytes end);
 /* Advances `runs`; false: it has ended. */
 MUST_USE bool spans_take_run(struct bytes *runs, struct bytes *start, struct bytes *end);
 /* Both halves of a split span keep its due stamp. So before the keys of a page are noted, the caller passes them all,

@@ -1,6 +1,7 @@
 #include "sweeper.h"
 
 #include <assert.h>
+#include <stdckdint.h>
 
 #include "access/access.h"
 #include "agenda.h"
@@ -9,6 +10,7 @@
 #include "base/duration.h"
 #include "base/hlc.h"
 #include "base/must.h"
+#include "base/u64.h"
 #include "decode/message.h"
 #include "node_int.h"
 #include "proto/txnpb.h"
@@ -25,9 +27,10 @@
 enum {
     OP_BYTES = 20, /* of an op, besides its key */
     RESOLVE_AGAIN_MS = 500,
-    SPANS_SHARE = 64, /* of memory_bytes */
-    SOON_SHARE = 16,  /* likewise: for the keys that are due soon, and again for the timers */
-    LATE_MS = 20000,  /* each time that a range is so much further behind, it slows down less */
+    SPANS_SHARE = 64,   /* of memory_bytes */
+    SOON_SHARE = 16,    /* likewise: for the keys that are due soon, and again for the timers */
+    UNLISTED_SCANS = 4, /* in a retention */
+    LATE_MS = 20000,    /* each time that a range is so much further behind, it slows down less */
 };
 
 /* The keys of one namespace in one region, while term, epoch and pause stay the same. */
@@ -42,15 +45,17 @@ struct range {
     struct spans spans;
     struct agenda_part agenda;
     struct txn_timers_part timers;
-    uint64_t until;     /* entries that are due up to this stamp are being swept */
-    uint64_t caught_up; /* the last stamp at which nothing was due, and no scan was running */
-    bool busy;          /* with a struct task */
-    bool is_behind;     /* its last batch was full */
+    uint64_t until;      /* entries that are due up to this stamp are being swept */
+    uint64_t caught_up;  /* the last stamp at which nothing was due, and no scan was running */
+    bool busy;           /* with a struct task */
+    bool is_behind;      /* its last batch was full */
+    bool knows_unlisted; /* the agenda has all unlisted tombstones, or a scan will find them */
     struct {
-        struct buf runs;     /* of spans_begin_scan() */
-        struct bytes unread; /* the rest of `runs`; empty: no scan is running */
-        struct buf next;     /* where the first of these continues; empty: at its start */
-        uint64_t not_before; /* env_now() */
+        bool is_for_unlisted; /* it reads versioned rows, and makes side rows of these tombstones */
+        struct buf runs;      /* of spans_begin_scan() */
+        struct bytes unread;  /* the rest of `runs`; empty: no scan is running */
+        struct buf next;      /* where the first of these continues; empty: at its start */
+        uint64_t not_before;  /* env_now() */
     } scan;
 };
 
@@ -62,6 +67,7 @@ struct task {
     struct env_job job;
     struct bytes unread; /* with `next`: the state of the scan after the page */
     struct buf next;
+    struct buf side; /* of the last unlisted tombstone */
     struct buf ops;
     struct command command;
     struct bytes body;
@@ -130,12 +136,20 @@ static void range_end(struct range *r)
         range_free(r);
 }
 
+/* Returns the stamp of the next scan for unlisted tombstones. It waits, so that more of them are due. */
+static uint64_t unlisted_scan_at(const struct range *r)
+{
+    uint64_t at, wait = hlc_pack((uint64_t)r->retention_s * 1000 / UNLISTED_SCANS, 0);
+    return ckd_add(&at, r->agenda.unlisted_due, wait) ? UINT64_MAX : at;
+}
+
 /* An idle range has no work before the next look_at_regions(), unless a key changes. */
 static bool is_idle(const struct range *r)
 {
     const struct node_sweeper *s = r->sweeper;
     return r->agenda.keys.count == 0 && r->scan.unread.len == 0 &&
-           r->spans.due > s->now + hlc_pack(s->txn->limits->sweep.pause_ms, 0);
+           u64_min(r->spans.due, unlisted_scan_at(r)) >
+               s->now + hlc_pack(s->txn->limits->sweep.pause_ms, 0);
 }
 
 static void wake_if_needed(struct range *r)
@@ -233,6 +247,16 @@ static uint64_t layout_of(const struct node *n, const struct pd_metadata *m)
     return hash | 1;
 }
 
+/* Such tombstones may be older than the range, and a new leader may learn of them only from a measurement. */
+static void ask_for_unlisted(struct range *r)
+{
+    struct region_store *regions = r->sweeper->node->regions;
+    if (r->knows_unlisted || !region_has_unlisted(regions, r->id[0]))
+        return;
+    r->knows_unlisted = true;
+    r->agenda.unlisted_due = u64_min(r->agenda.unlisted_due, region_hlc(regions));
+}
+
 static void look_at_regions(struct node_sweeper *s)
 {
     struct node *n = s->node;
@@ -253,10 +277,12 @@ static void look_at_regions(struct node_sweeper *s)
     }
     list_for_each_safe(node, &s->ranges) {
         struct range *r = container_of(node, struct range, link);
-        if (has_changed && r->seen_at != s->looked_at)
+        if (has_changed && r->seen_at != s->looked_at) {
             range_end(r);
-        else
-            wake_if_needed(r);
+            continue;
+        }
+        ask_for_unlisted(r);
+        wake_if_needed(r);
     }
 }
 
@@ -323,8 +349,10 @@ static void task_end(struct task *t, bool succeeded)
     struct node_sweeper *s = r->sweeper;
     buf_free(&t->bytes);
     buf_free(&t->next);
+    buf_free(&t->side);
     buf_free(&t->ops);
     free(t);
+    r->knows_unlisted &= succeeded;
     r->busy = false;
     s->busy--;
     s->busy_behind -= r->is_behind;
@@ -351,6 +379,17 @@ static err_t add_to_page(void *user, struct bytes key, uint64_t version, struct 
     return buf_append(&t->bytes, row);
 }
 
+static err_t add_if_unlisted(void *user, struct bytes key, uint64_t version, struct bytes row)
+{
+    struct task *t = user;
+    struct txn_side side = { 0 };
+    if (!txn_row_decode(version, row, &side.row) || !txn_row_is_unlisted(&side.row))
+        return ERR_OK;
+    buf_clear(&t->side);
+    txn_side_encode(&side, &t->side);
+    return add_to_page(t, key, version, buf_bytes(&t->side));
+}
+
 /* In the lane. */
 static void read_page(struct env_job *job)
 {
@@ -361,12 +400,14 @@ static void read_page(struct env_job *job)
     struct bytes runs = t->unread = r->scan.unread, next = buf_bytes(&r->scan.next), start, end;
     while (t->bytes.len < room && spans_take_run(&runs, &start, &end)) {
         struct storage_scan scan = { .ns = r->ns,
+                                     .cas = r->scan.is_for_unlisted,
                                      .start = bytes_compare(next, start) > 0 ? next : start,
                                      .end = end.len > 0 ? end : (struct bytes){ 0 },
                                      .limit = UINT32_MAX,
                                      .limit_bytes = room - t->bytes.len };
         bool more;
-        t->write.rc = storage_scan(store, &scan, add_to_page, t, &more, &t->next, &t->write.error);
+        t->write.rc = storage_scan(store, &scan, scan.cas ? add_if_unlisted : add_to_page, t, &more,
+                                   &t->next, &t->write.error);
         if (t->write.rc == ERR_DATA_LOSS) { /* the keys behind a hole expire all the same */
             more = storage_skip_hole(store, &scan, &t->next);
             t->write.rc = ERR_OK;
@@ -383,16 +424,22 @@ static bool take_from_page(struct bytes *page, struct bytes *key, struct bytes *
     return txn_take_key(page, key) && take_u32(page, &len) && take_bytes(page, len, row);
 }
 
+static void split_spans(struct range *r, struct bytes page)
+{
+    struct spans_cursor cursor = { 0 };
+    spans_split(&r->spans, buf_bytes(&r->scan.next));
+    for (struct bytes key, row; take_from_page(&page, &key, &row);)
+        spans_pass(&r->spans, &cursor, key);
+}
+
 static void note_page(struct range *r, struct bytes page)
 {
     struct node *n = r->sweeper->node;
     uint64_t damaged = 0, now = region_hlc(n->regions);
     struct bytes key, row;
     struct txn_side side;
-    struct spans_cursor cursor = { 0 };
-    spans_split(&r->spans, buf_bytes(&r->scan.next));
-    for (struct bytes rest = page; take_from_page(&rest, &key, &row);)
-        spans_pass(&r->spans, &cursor, key);
+    if (!r->scan.is_for_unlisted)
+        split_spans(r, page);
     while (take_from_page(&page, &key, &row)) {
         if (!txn_side_decode(row, &side)) {
             damaged++;
@@ -403,6 +450,7 @@ static void note_page(struct range *r, struct bytes page)
                                     .version = side.row.version,
                                     .lock = side.row.lock,
                                     .due = txn_row_due(&side.row, r->retention_s),
+                                    .is_unlisted = txn_row_is_unlisted(&side.row),
                                     .lease = side.row.lease,
                                     .timer = side.row.timer };
         state = unless_paused(r, state);
@@ -445,8 +493,14 @@ static void page_read(struct env_job *job)
 static void scan_if_needed(struct range *r, uint64_t now)
 {
     struct node_sweeper *s = r->sweeper;
-    if (r->scan.unread.len == 0 && r->spans.due <= now &&
-        r->scan.not_before <= env_now(s->node->env)) {
+    bool may_begin = r->scan.unread.len == 0 && r->scan.not_before <= env_now(s->node->env);
+    if (may_begin && unlisted_scan_at(r) <= now) {
+        r->scan.is_for_unlisted = true;
+        r->agenda.unlisted_due = UINT64_MAX;
+        spans_put_run(&r->scan.runs, buf_bytes(&r->start), buf_bytes(&r->end));
+        r->scan.unread = buf_bytes(&r->scan.runs);
+    } else if (may_begin && r->spans.due <= now) {
+        r->scan.is_for_unlisted = false;
         uint64_t keys_ms = agenda_lookahead_ms(&s->agenda),
                  timers_ms = agenda_lookahead_ms(&s->timers.agenda);
         spans_begin_scan(&r->spans, now + hlc_pack(keys_ms < timers_ms ? keys_ms : timers_ms, 0),

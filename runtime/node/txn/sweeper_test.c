@@ -29,6 +29,11 @@ static struct {
     bool is_leader_early; /* it has not applied an entry of its term */
     unsigned slowdown, resolves, turns, walks;
     uint32_t stored, found; /* overdue keys of region 1 that only a scan finds */
+    struct {
+        uint32_t count, scans; /* the versioned rows of region 1 are so many unlisted tombstones */
+        uint64_t changed;
+        bool are_known; /* to the region */
+    } unlisted;
     struct txn_limits limits;
     struct {
         uint64_t expires[SESSIONS]; /* 0: there is no row */
@@ -106,6 +111,26 @@ const struct storage_ident *__wrap_storage_ident(const struct storage *store)
     return &t.ident;
 }
 
+bool __wrap_region_has_unlisted(struct region_store *rs, uint64_t id)
+{
+    return id == 1 && t.unlisted.are_known;
+}
+
+static err_t scan_unlisted(err_t (*row)(void *, struct bytes, uint64_t, struct bytes), void *user)
+{
+    t.unlisted.scans++;
+    for (uint32_t key = 0; key < 2 * t.unlisted.count; key++) {
+        struct buf stored = { 0 };
+        bool live = key >= t.unlisted.count;
+        txn_row_encode(
+            &(struct txn_row){ .changed = t.unlisted.changed, .live = live, .saves_room = !live },
+            &stored);
+        CHECK_EQ(row(user, bytes_from(&key, sizeof key), 1, buf_bytes(&stored)), ERR_OK);
+        buf_free(&stored);
+    }
+    return ERR_OK;
+}
+
 static uint32_t session_at(struct bytes boundary)
 {
     uint8_t key[4] = { 0 }, *at = key;
@@ -150,6 +175,9 @@ err_t __wrap_storage_scan(struct storage *store, const struct storage_scan *scan
         t.sessions.failing_scans--;
         return err_set(e, ERR_UNAVAILABLE, "the disk has failed");
     }
+    *more = false;
+    if (scan->cas)
+        return scan_unlisted(row, user);
     if (scan->ns == 2)
         return scan_sessions(scan, row, user, more, next);
     struct buf side = { 0 };
@@ -491,5 +519,44 @@ TEST(a_failed_scan_loses_no_key)
     t.sessions.failing_scans = 1;
     run_sessions(200, ERR_OK);
     CHECK(t.sessions.failing_scans == 0 && t.sessions.swept == 50);
+    end();
+}
+
+TEST(unlisted_tombstones_of_a_change_cost_one_scan_after_the_retention)
+{
+    begin(/* slowdown */ 1);
+    uint64_t now = t.unlisted.changed = __wrap_region_hlc(NULL);
+    t.unlisted.count = 3;
+    t.observer->changed(t.observer, 1,
+                        &(struct txn_change){ .ns = 1,
+                                              .key = BYTES("k"),
+                                              .stamp = now,
+                                              .due = now + hlc_pack(60000, 0),
+                                              .is_unlisted = true });
+    sim_world_run_for(t.world, 60 * SECOND);
+    CHECK(t.unlisted.scans == 0 && end_sweep(1) == 0);
+    sim_world_run_for(t.world, 20 * SECOND);
+    CHECK_EQ(end_sweep(1), 3);
+    sim_world_run_for(t.world, 600 * SECOND);
+    CHECK_EQ(t.unlisted.scans, 1);
+    end();
+}
+
+TEST(unlisted_tombstones_of_an_earlier_leader_are_swept_also_after_a_failure)
+{
+    begin(/* slowdown */ 1);
+    t.unlisted.changed = __wrap_region_hlc(NULL);
+    t.unlisted.count = 3;
+    sim_world_run_for(t.world, 100 * SECOND);
+    CHECK_EQ(t.unlisted.scans, 0);
+    t.unlisted.are_known = true;
+    sim_world_run_for(t.world, 20 * SECOND);
+    CHECK(t.writes[1] != NULL);
+    t.writes[1]->rc = ERR_UNAVAILABLE;
+    CHECK_EQ(end_sweep(1), 3);
+    sim_world_run_for(t.world, 20 * SECOND);
+    CHECK_EQ(end_sweep(1), 3);
+    sim_world_run_for(t.world, 600 * SECOND);
+    CHECK_EQ(t.unlisted.scans, 2);
     end();
 }

@@ -33,3 +33,7 @@ MUST_USE err_t region_changes_at(struct region_store *rs, const struct region_co
                                  struct region_hint *hint, struct err *e);
 /* Raises `forgotten` of the key's region to `stamp`, because a change with this stamp is no longer known. */
 void region_changes_forget(struct region_store *rs, uint32_t ns, struct bytes key, uint64_t stamp);
+
+/* True if the region may have unlisted tombstones (txn/row.h). This is known like its size: from the applied steps,
+ * from the leader, or from a measurement. */
+bool region_has_unlisted(struct region_store *rs, uint64_t id);

@@ -235,10 +235,12 @@ TEST(log_grows_only_while_a_majority_has_room)
     fill_to_4_percent(c, f);
     put_big(c, m, 40 << 10);
     CHECK(!region_voters_are_full(m->regions, 1));
+    CHECK(region_has_room_to_lock(m->regions, 1, 8 << 20));
     fill_to_4_percent(c, g);
     big_start(m, &big, &body, 40 << 10);
     CHECK(big.done && big.write.rc == ERR_DISK_FULL);
     CHECK(region_voters_are_full(m->regions, 1));
+    CHECK(!region_has_room_to_lock(m->regions, 1, 8 << 20));
     sim_disk_set_capacity(f->disk, 0);
     sim_disk_set_capacity(g->disk, 0);
     run_for(c, 3 * SECOND);

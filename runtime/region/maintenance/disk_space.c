@@ -1,5 +1,7 @@
 #include "region_int.h"
 
+#include <assert.h>
+
 #include "base/duration.h"
 #include "base/u64.h"
 #include "region/hold.h"
@@ -13,6 +15,7 @@ enum {
     CHANGES_FILE_BYTES = 64 << 20, /* dropping so many changes deletes a file */
     SMALL_BYTES = 16 << 10,        /* a second */
     COPIES = 3,                    /* of a write: in the log, flushed, and compacted */
+    LOCK_COPIES = 4, /* of a value: a lock and its release are flushed and compacted */
     BACKOFF_MS = 100,
     AWAITED_BYTES = 8 << 20,
     AWAITED_SECONDS = 10, /* one old entry keeps all later segments of the store's log */
@@ -83,8 +86,12 @@ void region_disk_space_update(struct region_store *rs)
     if (!rs->stats.disk_full && disk_account_room(a, DISK_FOR_WRITE) > 0)
         m->disk.refuses_since = 0;
     m->disk.others_are_short = false;
-    for (size_t i = 0; i < rs->links.count; i++)
-        m->disk.others_are_short |= rs->links.items[i]->disk.room != 0;
+    m->disk.some_are_full = rs->stats.disk_full || disk_account_room(a, DISK_FOR_WRITE) == 0;
+    for (size_t i = 0; i < rs->links.count; i++) {
+        const struct region_link *link = rs->links.items[i];
+        m->disk.others_are_short |= link->disk.room != 0;
+        m->disk.some_are_full |= !link->lost && (link->disk.is_full || link->disk.room == 1);
+    }
 }
 
 /* Free space that could not be allocated does not count for a while. */
@@ -210,6 +217,24 @@ bool region_voters_are_full(struct region_store *rs, uint64_t region)
     struct region *r = rs->maintenance.disk.others_are_short ? region_find(rs, region) : NULL;
     return r != NULL && r->role == RAFT_LEADER &&
            is_full(short_voter(r, /* cost */ 0, /* grows */ true));
+}
+
+bool region_has_room_to_lock(struct region_store *rs, uint64_t region, uint64_t bytes)
+{
+    const struct region *r = region_find(rs, region);
+    assert(r != NULL);
+    uint64_t needed = LOCK_COPIES * bytes;
+    unsigned voters = 0, able = 0;
+    for (unsigned i = 0; i < r->meta.conf.n; i++) {
+        if ((r->meta.conf.learners >> i & 1) != 0)
+            continue;
+        uint64_t store = r->meta.store[i],
+                 room = store != rs->store_id ? region_link_of(rs, store)->disk.room : 0;
+        voters++;
+        able += room == 0 || room > needed;
+    }
+    return disk_account_room(storage_account(rs->store), DISK_FOR_DELETE) >= needed &&
+           able > voters / 2;
 }
 
 err_t region_disk_space_admit(struct region *r, struct region_write *w, bool grows)

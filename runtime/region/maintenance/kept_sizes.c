@@ -20,6 +20,7 @@ static struct region_size_record record_of(const struct region *r)
     return (struct region_size_record){ .measured = load->measured && load->size.unknown_ns == 0,
                                         .has_live = !r->rs->kept_sizes.omits_live,
                                         .is_sampled = load->size.is_sampled,
+                                        .has_unlisted = region_load_has_unlisted(load),
                                         .version = r->meta.version,
                                         .index = r->applied,
                                         .bytes = load->size.bytes,
@@ -62,11 +63,13 @@ static bool adopt(struct region *r, struct bytes in)
     struct region_size_record record;
     if (!region_size_record_decode(in, &record) || record.version != r->meta.version)
         return false;
+    record.has_unlisted |= record.index < r->applied && region_load_has_unlisted(load);
     storage_size_free(&load->size);
     load->size = (struct storage_size){ .bytes = record.bytes,
                                         .live = record.live,
                                         .tombstones = record.tombstones,
-                                        .keys = record.keys };
+                                        .keys = record.keys,
+                                        .has_unlisted = record.has_unlisted };
     if (is_strictly_inside(&r->meta, record.middle))
         must_append(&load->size.middle, record.middle);
     load->since = record.since;

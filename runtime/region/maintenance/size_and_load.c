@@ -36,6 +36,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "region/changes.h"
 #include "storage/rows.h"
 
 #define CHECK_NS    (15 * SECOND)
@@ -87,6 +88,17 @@ uint64_t region_load_keys(const struct region_load *load)
     return plus(load->size.keys, load->since.keys);
 }
 
+bool region_load_has_unlisted(const struct region_load *load)
+{
+    return load->size.has_unlisted || load->since.unlisted > 0;
+}
+
+bool region_has_unlisted(struct region_store *rs, uint64_t id)
+{
+    const struct region *r = region_find(rs, id);
+    return r != NULL && region_load_has_unlisted(&r->load);
+}
+
 void region_load_grow(struct region_load *load, struct storage_growth growth)
 {
     load->since.bytes += growth.bytes;
@@ -94,6 +106,7 @@ void region_load_grow(struct region_load *load, struct storage_growth growth)
     load->since.tombstones += growth.tombstones;
     load->since.keys += growth.keys;
     load->since.shifted += growth.shifted;
+    load->since.unlisted += growth.unlisted;
     load->since.other_bytes += growth.other_bytes;
     load->since.other_commands += growth.other_commands;
     load->since.other_deletes += growth.other_deletes;
@@ -136,8 +149,9 @@ static unsigned growth_divisor(const struct region_load *load)
     return load->size.is_sampled ? GROWTH_DIVISOR / 2 : GROWTH_DIVISOR;
 }
 
-/* A full namespace takes writes again only after a measurement, and a single delete may have freed enough. Steps are
- * counted, but those that ran while the last measurement began may count twice. */
+/* A full namespace takes writes again only after a measurement, and a single delete may have freed enough. A full disk
+ * may need it too (leftovers.h). Steps are counted, but those that ran while the last measurement began may count
+ * twice. */
 static bool may_have_room_again(const struct region *r)
 {
     bool is_certain = r->load.since.other_commands == 0 &&
@@ -145,7 +159,9 @@ static bool may_have_room_again(const struct region *r)
     if (is_certain || r->meta.start.len < 4)
         return false;
     const struct quota *q = map_get_u64(&r->rs->quotas.by_ns, load_u32_be(r->meta.start.data));
-    return q != NULL && q->is_full && (!region_is_being_written(r) || is_measurement_old(r));
+    bool is_full = (q != NULL && q->is_full) ||
+                   (r->rs->maintenance.disk.some_are_full && r->load.since.other_deletes > 0);
+    return is_full && (!region_is_being_written(r) || is_measurement_old(r));
 }
 
 static void clear_if_known(void *id, const struct storage_namespace *ns)
@@ -225,6 +241,7 @@ static void save_measurement(struct region *r, struct region_measurement *m)
     r->load.since.tombstones -= m->since.tombstones;
     r->load.since.keys -= m->since.keys;
     r->load.since.shifted -= m->since.shifted;
+    r->load.since.unlisted -= m->since.unlisted;
     r->load.since.other_bytes -= m->since.other_bytes;
     r->load.since.other_commands -= m->since.other_commands;
     r->load.since.other_deletes -= m->since.other_deletes;
@@ -296,7 +313,8 @@ static void start_measurement(struct region *r)
     m->region = r;
     m->version = r->meta.version;
     m->since = r->load.since;
-    if (is_sample_enough(r) &&
+    /* a sample would not prove that the unlisted tombstones are gone */
+    if (is_sample_enough(r) && !region_load_has_unlisted(&r->load) &&
         region_load_bytes(&r->load) / SAMPLED_MIN >= r->rs->config.limits.growth_bytes)
         m->expected = region_load_bytes(&r->load);
     m->end_unbounded = r->meta.end_unbounded;
@@ -359,6 +377,7 @@ static void add_size(struct storage_size *sum, const struct region_load *load, u
     sum->live += region_load_live(load) / divisor;
     sum->tombstones += region_load_tombstones(load) / divisor;
     sum->keys += region_load_keys(load) / divisor;
+    sum->has_unlisted |= region_load_has_unlisted(load);
 }
 
 /* Replaces the measurement by an estimate. */

@@ -71,6 +71,7 @@ uint64_t region_load_bytes(const struct region_load *load); /* estimated size no
 uint64_t region_load_live(const struct region_load *load);
 uint64_t region_load_tombstones(const struct region_load *load);
 uint64_t region_load_keys(const struct region_load *load);
+bool region_load_has_unlisted(const struct region_load *load); /* as in region_has_unlisted() */
 /* Updates the request rates of all regions that have, or lately had, requests. `seconds`: since the last call. */
 void region_load_rates(struct region_store *rs, double seconds);
 /* These two functions set estimates, which are used until the next measurement: a split divides the size by its

@@ -7,7 +7,7 @@ enum { FORMAT_PLAIN = 1, FORMAT_LIVE = 2, NUMBERS = 15 };
 
 void region_size_record_encode(const struct region_size_record *record, struct buf *out)
 {
-    uint8_t head[2 + NUMBERS * sizeof(uint64_t)], *at = head;
+    uint8_t head[3 + NUMBERS * sizeof(uint64_t)], *at = head;
     put_u8(&at, record->has_live ? FORMAT_LIVE : FORMAT_PLAIN);
     put_u8(&at, record->measured);
     put_u64_be(&at, record->version);
@@ -26,6 +26,7 @@ void region_size_record_encode(const struct region_size_record *record, struct b
         put_u64_be(&at, (uint64_t)record->since.live);
         put_u64_be(&at, (uint64_t)record->since.tombstones);
         put_u64_be(&at, record->since.other_deletes);
+        put_u8(&at, record->has_unlisted);
     }
     must_append(out, bytes_from(head, (size_t)(at - head)));
     must_append(out, record->middle);
@@ -48,7 +49,7 @@ static bool take_difference(struct bytes *in, int64_t *ret)
 bool region_size_record_decode(struct bytes in, struct region_size_record *ret)
 {
     struct region_size_record r = { 0 };
-    uint8_t format, measured;
+    uint8_t format, measured, has_unlisted = 0;
     if (!take_u8(&in, &format) || format < FORMAT_PLAIN || format > FORMAT_LIVE ||
         !take_u8(&in, &measured) || measured > 1 || !take_u64_be(&in, &r.version) ||
         !take_u64_be(&in, &r.index) || !take_amount(&in, &r.bytes) || !take_amount(&in, &r.keys) ||
@@ -63,9 +64,11 @@ bool region_size_record_decode(struct bytes in, struct region_size_record *ret)
     if (r.has_live &&
         (!take_amount(&in, &r.live) || !take_amount(&in, &r.tombstones) ||
          !take_difference(&in, &r.since.live) || !take_difference(&in, &r.since.tombstones) ||
-         !take_amount(&in, &r.since.other_deletes)))
+         !take_amount(&in, &r.since.other_deletes) || !take_u8(&in, &has_unlisted) ||
+         has_unlisted > 1))
         return false;
     r.measured = measured;
+    r.has_unlisted = has_unlisted;
     r.middle = in;
     *ret = r;
     return true;

@@ -3,7 +3,7 @@
  *   1 u8 | measured u8 | version | index | bytes | keys | new_permille | since | middle key
  *   2 u8 | measured u8 | version | index | bytes | keys | new_permille | since | parts | middle key
  *   since   bytes | keys | shifted | other_bytes | other_commands
- *   parts   live | tombstones | since.live | since.tombstones | since.other_deletes
+ *   parts   live | tombstones | since.live | since.tombstones | since.other_deletes | has_unlisted u8
  *
  * Format 2 needs cluster version 8. Numbers are big-endian u64; those with a sign are in two's complement. */
 #pragma once
@@ -16,8 +16,9 @@
 /* size_and_load.h explains the fields. */
 struct region_size_record {
     bool measured;
-    bool has_live;           /* false: format 1, in which all bytes count as live */
-    bool is_sampled;         /* only for region_kept_size(): it is not encoded */
+    bool has_live;   /* false: format 1, in which all bytes count as live */
+    bool is_sampled; /* only for region_kept_size(): it is not encoded */
+    bool has_unlisted;
     uint64_t version, index; /* of the region's range, and of its last applied entry */
     uint64_t bytes, live, tombstones, keys;
     uint64_t new_permille; /* 0 to 1000 */

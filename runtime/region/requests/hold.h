@@ -47,3 +47,5 @@ void region_hold_count(struct region_store *rs, uint32_t ns, struct bytes key, s
 void region_hold_count_cpu(struct region_store *rs, uint32_t ns, struct bytes key, uint64_t cpu_ns);
 /* True if this store leads the region, and too many of the other voters have a full disk for the data to grow. */
 bool region_voters_are_full(struct region_store *rs, uint64_t region);
+/* True if this store and a majority of the region's voters have room for locks that write so many bytes again. */
+bool region_has_room_to_lock(struct region_store *rs, uint64_t region, uint64_t bytes);

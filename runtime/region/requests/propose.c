@@ -26,6 +26,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "env/marks.h"
 #include "region/hold.h"
 
 /* number of election timeouts for which the proposals of a deposed leader wait for their results */
@@ -280,6 +281,13 @@ static uint32_t leap_of(const struct region *r, const struct command *c)
                : 0;
 }
 
+static bool saves_room_now(const struct region_store *rs)
+{
+    return rs->gate.may_save_room != NULL &&
+           (rs->maintenance.disk.some_are_full || env_rare(rs->env, ENV_MARK_ROOM_SAVED)) &&
+           rs->gate.may_save_room(rs->gate.user);
+}
+
 /* Encodes the proposal's `count` commands into the entry, and gives each write the entry's stamp `hlc`. The entry has
  * exactly the size that take_writes() has computed, so `bytes` never has to grow. */
 static void encode_entry(const struct region *r, const struct region_proposal *p,
@@ -287,6 +295,7 @@ static void encode_entry(const struct region *r, const struct region_proposal *p
 {
     struct buf bytes = { .data = entry->data, .cap = entry->len };
     bool places = r->rs->gate.places != NULL && r->rs->gate.places(r->rs->gate.user);
+    bool saves_room = saves_room_now(r->rs);
     err_t rc = storage_entry_begin(&bytes, hlc, r->meta.version);
     list_for_each(node, &p->writes) {
         struct region_write *w = container_of(node, struct region_write, node);
@@ -301,6 +310,8 @@ static void encode_entry(const struct region *r, const struct region_proposal *p
             if (rc == ERR_OK && places &&
                 (w->commands[i].kind == COMMAND_TXN || w->commands[i].kind == COMMAND_CLEAR))
                 storage_entry_place(&bytes, at);
+            if (rc == ERR_OK && saves_room && w->commands[i].kind == COMMAND_TXN)
+                storage_entry_save_room(&bytes, at);
         }
     }
     storage_entry_end(&bytes, (uint16_t)count);

@@ -178,9 +178,10 @@ static void add_value(struct apply *apply, const struct command *command,
 struct txn_step apply_step_of(const struct command *command)
 {
     struct txn_step step;
-    return command->kind == COMMAND_TXN && txn_step_decode(command->value, &step)
-               ? step
-               : (struct txn_step){ 0 };
+    if (command->kind != COMMAND_TXN || !txn_step_decode(command->value, &step))
+        return (struct txn_step){ 0 };
+    step.saves_room = command->saves_room;
+    return step;
 }
 
 err_t apply_step(struct apply *apply, const struct command *command, const struct txn_step *step,

@@ -127,6 +127,28 @@ TEST(a_value_expires_at_its_stamp_and_its_tombstone_after_the_retention)
     replica_close(&r);
 }
 
+TEST(a_delete_that_saves_room_takes_none_and_its_tombstone_stays_for_the_retention)
+{
+    const char *key = "a key that is much longer than its value";
+    const struct txn_step saving = { .kind = TXN_COMMIT, .saves_room = true };
+    struct replica r = replica_open();
+    uint32_t count;
+    uint64_t version = COMMIT(&r, { PUT(key, "") }).version;
+    CHECK_EQ(RUN(&r, saving, { KEY(key), .write = TXN_WRITE_DELETE }).rc, ERR_OK);
+    struct storage_growth growth = storage_apply_growth(r.apply, 0);
+    CHECK(growth.bytes <= 0 && growth.unlisted == 1);
+    CHECK(storage_apply_changes(r.apply, 0, &count)->is_unlisted);
+    CHECK_EQ(COMMIT(&r, { KEY(key), .check = TXN_CHECK_UNCHANGED, .number = version }).rc,
+             ERR_CONFLICT);
+    SWEEP(&r, { KEY(key) });
+    struct txn_row row = row_of(&r, key);
+    CHECK(row.version > version && txn_row_is_unlisted(&row));
+    r.ms += RETENTION_S * 1000;
+    SWEEP(&r, { KEY(key) });
+    CHECK_EQ(row_of(&r, key).version, 0);
+    replica_close(&r);
+}
+
 TEST(the_end_of_a_lease_spares_a_key_that_was_written_again)
 {
     struct replica r = replica_open();
@@ -411,6 +433,7 @@ static bool add_random_command(struct replica *r, struct prng *p)
     if (prng_chance(p, 1, 2))
         ops[1] = random_op(p, "c", r->ms);
     step.lock.deadline = hlc_pack(r->ms - 500 + prng_below(p, 2000), 0);
+    step.saves_room = prng_chance(p, 1, 3);
     r->seq = prng_chance(p, 1, 4) || step.keep.seconds != 0 ? r->ms / 300 : 0;
     return add_step(r, step, ops) == ERR_OK;
 }
@@ -441,12 +464,19 @@ static void draw_step(struct replica *r, struct prng *p)
         step = step_of(prng_range(p, TXN_RAW, TXN_CALL), 1);
         step.lock.deadline = hlc_pack(r->ms - 500 + prng_below(p, 2000), 0);
         step.keeps_history = prng_chance(p, 1, 2);
+        step.saves_room = prng_chance(p, 1, 3);
         ops[0] = random_op(p, prng_chance(p, 1, 2) ? "a" : "b", r->ms);
         ops[1] = prng_chance(p, 1, 2) ? random_op(p, "ccc", r->ms) : (struct txn_op){ 0 };
         if (prng_chance(p, 1, 4))
             ops[0].lease = (struct txn_lease){ BYTES("lease"), 300 };
     } while (add_step(r, step, ops) != ERR_OK);
     storage_entry_end(&r->entry, 1);
+}
+
+static bool is_unlisted(struct replica *r, const char *key)
+{
+    struct txn_row row = row_of(r, key);
+    return txn_row_is_unlisted(&row);
 }
 
 /* The bytes are exact only without locks, whose writes are not counted. Their parts are always exact. */
@@ -487,6 +517,8 @@ TEST(counted_growth_of_steps_adds_up_to_the_measured_size)
         CHECK_EQ(keys, size.keys);
         CHECK_EQ(live, size.live);
         CHECK_EQ(tombstones, size.tombstones);
+        CHECK_EQ(size.has_unlisted,
+                 is_unlisted(&r, "a") || is_unlisted(&r, "b") || is_unlisted(&r, "ccc"));
         if (row_of(&r, "a").lock.attempt + row_of(&r, "b").lock.attempt +
                 row_of(&r, "ccc").lock.attempt ==
             0) {

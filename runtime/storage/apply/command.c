@@ -517,7 +517,8 @@ err_t command_take(struct bytes *in, struct command *ret, struct err *e)
     if (!take_u8(in, &kind) || !take_u8(in, &flags) || !take_u16(in, &pad) || !take_u32(in, &len) ||
         !take_bytes(in, len, &body))
         return err_set(e, ERR_CORRUPTION, "a log entry ends within a command");
-    if (flags > (COMMAND_CONTINUES | COMMAND_LEAPS | COMMAND_PLACED) || pad != 0)
+    if (flags > (COMMAND_CONTINUES | COMMAND_LEAPS | COMMAND_PLACED | COMMAND_SAVES_ROOM) ||
+        pad != 0)
         return err_set(e, ERR_UPGRADE_REQUIRED,
                        "a command in the log has flags of a later version");
     if (command_is_admin((enum command_kind)kind)) {
@@ -532,6 +533,7 @@ err_t command_take(struct bytes *in, struct command *ret, struct err *e)
         ret->continues = (flags & COMMAND_CONTINUES) != 0;
         ret->leaps = (flags & COMMAND_LEAPS) != 0;
         ret->is_placed = (flags & COMMAND_PLACED) != 0;
+        ret->saves_room = (flags & COMMAND_SAVES_ROOM) != 0;
     }
     return rc;
 }

@@ -7,7 +7,8 @@
  * The flag 1 says that the command *continues* the request of the one before it (cluster version 3). The flag 2 says
  * that it *leaps*: the version that it gives its key is at least `leap` millions (cluster version 8).
  * The flag 4 says that it is *placed* by hard rules: the results that a TXN records name their namespace, and a CLEAR
- * deletes results too (sessions.h; cluster version 8).
+ * deletes results too (sessions.h; cluster version 8). The flag 8 says that a TXN *saves room*, because a disk is full
+ * (txn/row.h; cluster version 8).
  * The first byte is the number of the format.
  *
  * The body of a client's command is its request message (proto/kvrpc.proto). These bytes go from the socket's buffer
@@ -95,7 +96,7 @@ struct command {
     bool deleted;         /* ROW: the version is that of a tombstone; DROP: the name becomes free */
     bool want_current;    /* CAS: a conflict returns the current value */
     bool restoring;       /* NAMESPACE: a restore fills the namespace */
-    bool continues, leaps, is_placed; /* in a log entry: its flags */
+    bool continues, leaps, is_placed, saves_room; /* in a log entry: its flags */
     /* from the request's Context; 0: not given */
     uint64_t region_id, conf_ver, epoch_version, peer_id;
     uint64_t client_hlc; /* a stamp that the client has seen; 0: none */

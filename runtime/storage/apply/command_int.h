@@ -31,6 +31,7 @@ void command_put_header(uint8_t *out, enum command_kind kind, uint32_t len);
 MUST_USE err_t command_take_entry(struct bytes *in, uint16_t *count, uint64_t *hlc,
                                   uint64_t *version, struct err *e);
 MUST_USE err_t command_take(struct bytes *in, struct command *ret, struct err *e);
-enum { COMMAND_CONTINUES = 1, COMMAND_LEAPS = 2, COMMAND_PLACED = 4 }; /* the flags of a command */
+/* The flags of a command. */
+enum { COMMAND_CONTINUES = 1, COMMAND_LEAPS = 2, COMMAND_PLACED = 4, COMMAND_SAVES_ROOM = 8 };
 /* Returns the field `leap` of an entry that command_take_entry() has accepted. */
 uint32_t command_entry_leap(struct bytes entry);

@@ -12,7 +12,7 @@
  * 4. A write that finds the active table full and the frozen one still there drains that, or waits for its drain. It
  *    does the same while a large batch takes the room of both tables.
  * 5. A large table that the disk has no room for stays active for some seconds, in case its rows are replaced. A delete
- *    over regions first locks its keys, which rewrites their values, and no leader can foresee the size of these.
+ *    over regions first locks its keys, which rewrites their values, and the log entry does not show their size.
  *
  * Threads as in engine.h. */
 #pragma once

@@ -660,7 +660,8 @@ struct storage_growth storage_apply_growth(const struct storage_apply *apply, ui
                                      .live = item->growth.live,
                                      .tombstones = item->growth.tombstones,
                                      .keys = item->growth.rows,
-                                     .shifted = item->growth.shifted };
+                                     .shifted = item->growth.shifted,
+                                     .unlisted = item->growth.unlisted };
     for (uint32_t i = 0; i < item->count; i++) {
         const struct command *command = &apply->commands[item->first + i].command;
         if (command->kind == COMMAND_CLEAR)
@@ -740,6 +741,12 @@ void storage_entry_place(struct buf *ret, size_t at)
 {
     assert(at >= COMMAND_ENTRY_HEADER && at + COMMAND_HEADER <= ret->len);
     ret->data[at + 1] |= COMMAND_PLACED;
+}
+
+void storage_entry_save_room(struct buf *ret, size_t at)
+{
+    assert(at >= COMMAND_ENTRY_HEADER && ret->data[at] == COMMAND_TXN);
+    ret->data[at + 1] |= COMMAND_SAVES_ROOM;
 }
 
 void storage_entry_end(struct buf *ret, uint16_t count)

@@ -37,7 +37,7 @@ struct reader {
 struct key_size {
     struct bytes key;
     uint64_t bytes, live, tombstones, rows;
-    bool has[SIDES];
+    bool has[SIDES], is_unlisted;
     uint32_t ns;
     const struct mode *mode; /* of `ns`; NULL: not known */
 };
@@ -108,6 +108,7 @@ static void add_row(const struct reader *reader, unsigned side, struct key_size 
     } else if (kind == MODE_TXN && is_versioned && txn_row_decode(version, value, &txn)) {
         size->live += txn_row_live_bytes(&txn, key_len);
         size->tombstones += size->live == 0 ? txn_row_bytes(&txn, key_len) : 0;
+        size->is_unlisted = txn_row_is_unlisted(&txn);
     } else if (kind == MODE_EVENTUAL && is_versioned &&
                eventual_row_decode_stored(size->mode->merges, version, value, &eventual)) {
         size->live += eventual.deleted ? 0 : key_len + eventual.value.len;
@@ -328,6 +329,7 @@ static void add_key(struct measurement *m, const struct key_size *size)
     m->sum.live += size->live;
     m->sum.tombstones += size->tombstones;
     m->sum.keys += size->rows;
+    m->sum.has_unlisted |= size->is_unlisted;
     if (m->modes != NULL && size->mode == NULL && size->has[VERSIONED])
         m->sum.unknown_ns = size->ns;
 }

@@ -82,8 +82,11 @@ static inline err_t add_step(struct replica *r, struct txn_step step, const stru
     step.ops = buf_bytes(&encoded);
     step.retention_s = RETENTION_S;
     err_t rc = command_make_txn(&c, &step, &body, NULL);
+    size_t at = r->entry.len;
     if (rc == ERR_OK)
         fixture_add(&r->entry, &c);
+    if (rc == ERR_OK && step.saves_room)
+        storage_entry_save_room(&r->entry, at);
     buf_free(&encoded);
     buf_free(&body);
     return rc;
