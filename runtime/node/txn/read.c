@@ -45,8 +45,15 @@ static void start_later(struct txn_read *r)
 static void swept(struct txn_send *s, err_t rc)
 {
     struct txn_read *r = container_of(s, struct txn_read, sweep);
+    struct err e;
     free(r->overdue_ops);
-    if (rc == ERR_OK && r->sweeps++ == 0)
+    if (rc == ERR_DISK_FULL)
+        end(r,
+            err_set(&e, rc,
+                    "a key has expired, and the disk has no room to record that: free space, "
+                    "for example by removing the file BALLAST"),
+            &e, (struct region_hint){ 0 });
+    else if (rc == ERR_OK && r->sweeps++ == 0)
         start(r);
     else
         start_later(r);
