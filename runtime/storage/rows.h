@@ -69,6 +69,8 @@ struct env_budget *storage_budget(struct storage *store);
 void storage_reclaim(struct storage *store, bool disk_full);
 /* Any thread. Returns true while storage_reclaim() has rows of dropped namespaces left to delete. */
 bool storage_has_hidden_rows(const struct storage *store);
+/* Any thread. Returns true while a compaction would keep rows that a snapshot has, or that are only hidden. */
+bool storage_keeps_old_rows(const struct storage *store);
 /* Any thread. Requests a full compaction (engine.h), which the next calls of storage_reclaim() carry out. */
 void storage_compact(struct storage *store);
 struct storage_compaction {

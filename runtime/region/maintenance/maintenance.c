@@ -118,6 +118,7 @@ static void maintenance_done(struct env_job *job)
     region_change_log_tick(rs, region_disk_space_for_changes(rs));
     if (!m->is_extra) {
         tick_regions(rs);
+        region_leftovers_tick(rs);
         m->disk.small_bytes = 0;
         m->due_ns = env_now(rs->env) + rs->config.limits.maintenance_ms * MS;
     }

@@ -4,6 +4,7 @@
 #include "disk_space.h"
 #include "env/env.h"
 #include "governor.h"
+#include "leftovers.h"
 #include "region/region.h"
 
 struct region;
@@ -24,6 +25,7 @@ struct region_maintenance {
     uint64_t changes_bytes; /* of the files of the change log */
 
     struct region_disk_space disk;
+    struct region_leftovers leftovers;
     uint64_t flushed_seen;           /* storage.flushed when idle.c last read it */
     uint64_t next_length_warning_ns; /* env_now() from which a long log is reported again */
     /* env_now() from which the next throttled write may go: a small one, a large one (throttle.h) */

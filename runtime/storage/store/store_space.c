@@ -96,6 +96,11 @@ void storage_release_history(struct storage *store, uint32_t ns, uint64_t stamp)
         store->ops->release_history(store->engine, ns, stamp);
 }
 
+bool storage_keeps_old_rows(const struct storage *store)
+{
+    return ((struct engine_front *)store->engine)->snapshots > 0 || storage_has_hidden_rows(store);
+}
+
 void storage_compact(struct storage *store)
 {
     atomic_fetch_add(&store->space.requested, 1);
