@@ -30,6 +30,7 @@ class Draw(NamedTuple):
     backup: str  # "", "follows", or "stalls" while the disks fill
     insists_s: int  # how long the writer goes on after DISK_FULL
     rounds: list[Round]
+    small_rows: int  # lie among the others, so that the engine's mean size of a row misleads
 
 
 def draw(seed: int, settings: list[str]) -> Draw:
@@ -52,7 +53,7 @@ def draw(seed: int, settings: list[str]) -> Draw:
     foreign_mib = (disk_mib - room_mib) * 9 // 10  # the reserve grows with the disk
 
     rows = pick({1000: 5, 10_000: 8, 60_000: 5, 200_000: 2, 1_000_000: 1}) // nodes
-    row_bytes = min(max(100, (room_mib - log_mib) * MIB // rows), 1_000_000)
+    row_bytes = min(max(100, (room_mib - log_mib) * MIB // rows), 980_000)  # the limit of txn
     key_bytes = min(pick({16: 2, 44: 2, 200: 1, 1000: 2, 3900: 2}), row_bytes * 2 // 3)
     mode = pick({"strong": 9, "txn --retention 5s": 5, "txn": 2, "redis": 3, "hash": 2,
                  "eventual": 1})
@@ -67,7 +68,8 @@ def draw(seed: int, settings: list[str]) -> Draw:
         seed, nodes, disk_mib, foreign_mib, pick({0: 2, 15: 1}) if nodes > 1 else 0, storage, mode,
         key_bytes, row_bytes - key_bytes, pick({False: 3, True: 1}),
         pick({"": 8, "follows": 1, "stalls": 1}), pick({2: 2, 5: 1, 12: 1}),
-        [draw_round(number == 0) for number in range(pick({1: 3, 2: 5, 3: 1}))])
+        [draw_round(number == 0) for number in range(pick({1: 3, 2: 5, 3: 1}))],
+        pick({0: 7, 200_000: int(row_bytes > 30_000 and mode != "redis")}))
     for name, _, value in (setting.partition("=") for setting in settings):
         is_text = isinstance(getattr(drawn, name), str)
         drawn = drawn._replace(**{name: ast.literal_eval(repr(value) if is_text else value)})

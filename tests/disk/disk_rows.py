@@ -13,6 +13,7 @@ from disk_draw import MIB, Draw
 from waiting import Failure, require
 
 REQUEST_SECONDS = 20
+SMALL_KEY_BYTES = 8
 
 
 def batch_length(row_bytes: int) -> int:
@@ -35,7 +36,8 @@ class Rows:
 
     def value(self, key: bytes) -> bytes:
         start = hash(key) % MIB
-        return self.noise[start:start + self.draw.value_bytes]
+        length = self.draw.value_bytes if len(key) > SMALL_KEY_BYTES else 1
+        return self.noise[start:start + length]
 
     def new_key(self) -> bytes:
         self.drawn += 1
@@ -73,6 +75,12 @@ class Rows:
         finally:
             self.unsent = [key for key in keys if key not in self.stored]
             self.doubtful.update(self.unsent)
+
+    def put_small(self, count: int) -> None:
+        """These rows stay doubtful, because ranges are deleted without regard to them."""
+        keys = [self.random.randbytes(SMALL_KEY_BYTES) for _ in range(count)]
+        self.doubtful.update(keys)
+        list(self.write(keys, None))
 
     def delete(self, keys: list[bytes], as_range: bool) -> None:
         """For a range, `keys` are all stored ones in it, in order."""
@@ -128,7 +136,17 @@ class RedisRows(Rows):
     def remove(self, keys: list[bytes], as_range: bool) -> None:
         with self.client() as client:
             for start in range(0, len(keys), 200):
-                client.delete(*keys[start:start + 200])
+                self.remove_together(client, keys[start:start + 200])
+
+    def remove_together(self, client: Any, keys: list[bytes]) -> None:
+        """Follows the advice of the error, if the keys have more values than one step may lock."""
+        try:
+            client.delete(*keys)
+        except redis.ResponseError as error:
+            if "fewer keys at a time" not in str(error) or len(keys) * self.row_bytes < 4 * MIB:
+                raise
+            self.remove_together(client, keys[:len(keys) // 2])
+            self.remove_together(client, keys[len(keys) // 2:])
 
     def scan(self, may_write: bool) -> Iterator[tuple[bytes, bytes]]:
         """SCAN stores its cursors."""

@@ -5,7 +5,7 @@ The checks:
 - No node exits, also not at its start after a kill. In the end all regions have all their replicas,
   and SIGTERM stops each node.
 - Each read, delete and drop is served, and each put is served or refused with DISK_FULL. A request
-  may be repeated for PATIENCE_SECONDS.
+  may be repeated for PATIENCE_SECONDS. Only a DEL of more than 4 MiB may ask to be divided.
 - Each acknowledged put is there until it is deleted or expires. No acknowledged delete is undone.
 - Freed space can be used again: the nodes take half as many bytes as were freed, and refuse them
   for at most PATIENCE_SECONDS in all. Nobody compacts, or removes BALLAST. Tombstones that
@@ -14,7 +14,8 @@ The checks:
 A foreign file that is there from the start excuses nothing, unless the rows that remain in the end
 do not fit beside it. A visitor is a file that takes every free block for some seconds.
 While it is there, puts and deletes may fail in any way and no node is killed, but reads are served
-and no node exits. Once it has gone, all checks apply again.
+and no node exits. Only a read that must first log an expiry may get DISK_FULL. Once it has gone,
+all checks apply again.
 """
 
 import contextlib
@@ -82,8 +83,17 @@ class Seed:
     def check(self, may_write: bool = True) -> set[bytes]:
         """Only the replicas of an eventual namespace may lag."""
         lags = self.draw.mode == "eventual" and self.draw.nodes > 1
-        return self.served("a read", lambda: self.rows.check(may_write),
-                           Failure if lags else flotilla.Error)
+
+        def read() -> set[bytes]:
+            try:
+                return self.rows.check(may_write)
+            except flotilla.Error as error:
+                has_expired = min(self.rows.stored.values(), default=math.inf) < time.time()
+                if may_write or not has_expired or error.code != "DISK_FULL":
+                    raise
+                return set()
+
+        return self.served("a read", read, Failure if lags else flotilla.Error)
 
     def await_starts(self) -> None:
         for node in self.nodes:
@@ -232,6 +242,8 @@ class Seed:
 
     def run(self) -> None:
         self.create_namespace()
+        for _ in range(self.draw.small_rows // 1000):
+            self.served("small rows", lambda: self.rows.put_small(1000))
         if self.draw.backup:
             self.start_backup()
         freed = 0
