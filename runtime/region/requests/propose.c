@@ -283,9 +283,8 @@ static uint32_t leap_of(const struct region *r, const struct command *c)
 
 static bool saves_room_now(const struct region_store *rs)
 {
-    return rs->gate.may_save_room != NULL &&
-           (rs->maintenance.disk.some_are_full || env_rare(rs->env, ENV_MARK_ROOM_SAVED)) &&
-           rs->gate.may_save_room(rs->gate.user);
+    return (rs->maintenance.disk.some_are_full || env_rare(rs->env, ENV_MARK_ROOM_SAVED)) &&
+           (rs->gate.may_save_room == NULL || rs->gate.may_save_room(rs->gate.user));
 }
 
 /* Encodes the proposal's `count` commands into the entry, and gives each write the entry's stamp `hlc`. The entry has
