@@ -64,7 +64,7 @@ void disk_account_measured(struct disk_account *a, const struct disk_measurement
 /* What the engine finds when it looks at its files. */
 struct disk_look {
     uint64_t claimed;   /* disk_account.compactions before the look */
-    uint64_t bytes;     /* that the largest compaction may write */
+    uint64_t bytes;     /* that the largest compaction may write, and the log meanwhile */
     uint64_t second;    /* the same in another column family */
     uint64_t unflushed; /* bytes of the rows that will add to them */
     bool is_busy;       /* a flush or compaction runs, or is about to */

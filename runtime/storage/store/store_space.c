@@ -26,9 +26,10 @@ void storage_reclaim(struct storage *store, bool disk_full)
     r->holds = r->holds && store->doubt.is_on;
     uint64_t claimed = store->account.compactions;
     store->ops->reclaim(store->engine, r);
-    disk_account_looked(&store->account,
-                        &(struct disk_look){ claimed, r->compaction_bytes, r->second_bytes,
-                                             r->unflushed_bytes, r->is_busy });
+    /* The log grows by whole segments, also during a compaction. */
+    uint64_t bytes = r->compaction_bytes + (r->compaction_bytes > 0 ? store->segment_bytes : 0);
+    disk_account_looked(&store->account, &(struct disk_look){ claimed, bytes, r->second_bytes,
+                                                              r->unflushed_bytes, r->is_busy });
     if (r->lacks_bytes > 0 && !lacked_room)
         logger_warn(store->log_to,
                     "the space of deleted keys cannot be freed, because the disk has no room for a "
