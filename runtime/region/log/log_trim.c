@@ -5,7 +5,8 @@
  *   it is long                         they are kept in the regions where they cost less than a snapshot
  *   storage_log_exceeds() a limit      they are deleted
  *
- * They are also deleted if the member has no room for them, and a snapshot would free its disk. */
+ * They are also deleted if the member has no room for them, and a snapshot would free its disk, or if they take the
+ * room that this store needs for its compactions. */
 #include "region_int.h"
 
 #include "base/container.h"
@@ -164,11 +165,19 @@ static void free_entries(struct region *r)
     region_entries_drop(&r->log.entries, s.stable);
 }
 
+static bool log_blocks_compactions(const struct region_store *rs)
+{
+    enum { SEGMENTS_MIN = 3, RESTING_LOOKS = 3 };
+    const struct disk_account *a = storage_account(rs->store);
+    return rs->maintenance.storage.segments >= SEGMENTS_MIN && a->idle_looks >= RESTING_LOOKS &&
+           a->total != 0 && a->available < a->at_rest;
+}
+
 void region_log_trim_tick(struct region_store *rs)
 {
     uint64_t cached_bytes = 0, pinning_region;
     bool cache_is_full = rs->stats.cache_bytes > rs->config.cache_bytes;
-    bool is_long = storage_log_is_long(rs->store, &pinning_region);
+    bool is_long = storage_log_is_long(rs->store, &pinning_region) || log_blocks_compactions(rs);
     bool is_too_long = is_long && log_exceeds_limit(rs, pinning_region);
     region_merge_find_doubts(rs);
     list_for_each(node, &rs->busy) { /* idle regions have no entries in memory */
