@@ -14,6 +14,7 @@
 #include "fields/storepb.h"
 #include "node_int.h"
 #include "storage/damage.h"
+#include "storage/disk_account.h"
 #include "storage/log.h"
 
 enum {
@@ -103,6 +104,21 @@ static err_t check_replica(const struct node_eventual *v, const struct command *
     return err_set(e, ERR_REGION_NOT_FOUND, "no replica of the key's region is on this store");
 }
 
+/* A pending write will take room again: in the log, flushed, and compacted. Deletes do not wait for the puts before
+ * them, which may need the space that they free. */
+static bool disk_has_room(struct node_eventual *v, bool deletes, size_t pending_bytes, size_t bytes)
+{
+    enum { COPIES = 4 }; /* with the journal */
+    v->put_bytes = v->put_bytes < pending_bytes ? v->put_bytes : pending_bytes;
+    size_t before = pending_bytes - (deletes ? v->put_bytes : 0);
+    if (before > 0 &&
+        disk_account_room(storage_account(v->node->store),
+                          deletes ? DISK_FOR_DELETE : DISK_FOR_WRITE) < COPIES * (before + bytes))
+        return false;
+    v->put_bytes += deletes ? 0 : bytes;
+    return true;
+}
+
 /* Returns an error if this store must not accept the request. `*bytes` gets the size of its rows. */
 static err_t check_request(struct node_eventual *v, struct region_write *w, size_t *bytes)
 {
@@ -166,6 +182,14 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
         w->backoff_ms = BUSY_MS;
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "the disk is slower than the writes: try again in %d ms", BUSY_MS);
+    }
+    if (!disk_has_room(v, only_deletes(w), pending_bytes, *bytes)) {
+        v->refused += w->count;
+        w->backoff_ms = FULL_MS;
+        bool is_stuck = !only_deletes(w) && env_now(v->node->env) < v->deletes_first_until;
+        return err_set(e, is_stuck ? ERR_DISK_FULL : ERR_SERVER_IS_BUSY,
+                       "the disk is nearly full, and earlier writes wait for room in the cluster: "
+                       "nothing was done; if this lasts, delete keys or free other space");
     }
     return ERR_OK;
 }
