@@ -25,7 +25,7 @@ struct eventual_pending {
     struct eventual_write *first[HEIGHT_MAX];
     struct list files; /* ascending ids */
     struct prng prng;
-    size_t count, bytes, file_count;
+    size_t count, bytes, delete_bytes, file_count;
 };
 
 struct eventual_pending *eventual_pending_new(uint64_t seed)
@@ -57,6 +57,11 @@ size_t eventual_pending_count(const struct eventual_pending *p)
 size_t eventual_pending_bytes(const struct eventual_pending *p)
 {
     return p->bytes;
+}
+
+size_t eventual_pending_delete_bytes(const struct eventual_pending *p)
+{
+    return p->delete_bytes;
 }
 
 /* ---- Files -------------------------------------------------------------------------------- */
@@ -188,6 +193,7 @@ void eventual_pending_remove(struct eventual_pending *p, struct eventual_write *
     }
     p->count--;
     p->bytes -= size_of(w);
+    p->delete_bytes -= w->row.deleted ? size_of(w) : 0;
     w->current = false;
     list_remove(&w->link);
     list_remove(&w->in_file);
@@ -278,6 +284,7 @@ err_t eventual_pending_add(struct eventual_pending *p, struct bytes body, uint64
     list_push_back(&file->writes, &w->in_file);
     p->count++;
     p->bytes += size_of(w);
+    p->delete_bytes += w->row.deleted ? size_of(w) : 0;
     *ret = w;
     return ERR_OK;
 }

@@ -59,6 +59,7 @@ static inline struct eventual_write *eventual_pending_next(const struct eventual
 /* Return the number of pending writes, and the memory that they use. */
 size_t eventual_pending_count(const struct eventual_pending *p);
 size_t eventual_pending_bytes(const struct eventual_pending *p);
+size_t eventual_pending_delete_bytes(const struct eventual_pending *p); /* a part of these */
 
 /* Adds a journal file to the list of known files, as eventual_pending_add() does, but adds no write. */
 void eventual_pending_add_file(struct eventual_pending *p, uint64_t file);

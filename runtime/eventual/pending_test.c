@@ -62,6 +62,7 @@ TEST(eventual_pending_keeps_the_winner_of_each_key)
     eventual_pending_remove(p, first);
     eventual_pending_remove(p, eventual_pending_seek(p, encode_key("", key)));
     CHECK(eventual_pending_count(p) == 0 && eventual_pending_bytes(p) == 0);
+    CHECK_EQ(eventual_pending_delete_bytes(p), 0);
     eventual_pending_free(p);
 }
 

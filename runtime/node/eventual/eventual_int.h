@@ -34,7 +34,6 @@ struct node_eventual {
     uint64_t last_stamp;
     bool stamps_refused; /* a leader has refused a stamp, because it is too far ahead */
     bool ends_file;      /* the next batch begins a new journal file */
-    size_t put_bytes;    /* at least the part of the pending bytes that is not from deletes */
     uint64_t accepted, refused, merge_faults; /* see node_eventual_stats: `lost` is merge_faults */
 
     /* Set when stamp.c gives pending writes new stamps: the number of the last journal file that has their old stamps.

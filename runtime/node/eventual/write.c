@@ -106,17 +106,14 @@ static err_t check_replica(const struct node_eventual *v, const struct command *
 
 /* A pending write will take room again: in the log, flushed, and compacted. Deletes do not wait for the puts before
  * them, which may need the space that they free. */
-static bool disk_has_room(struct node_eventual *v, bool deletes, size_t pending_bytes, size_t bytes)
+static bool disk_has_room(const struct node_eventual *v, bool deletes, size_t bytes)
 {
     enum { COPIES = 4 }; /* with the journal */
-    v->put_bytes = v->put_bytes < pending_bytes ? v->put_bytes : pending_bytes;
-    size_t before = pending_bytes - (deletes ? v->put_bytes : 0);
-    if (before > 0 &&
-        disk_account_room(storage_account(v->node->store),
-                          deletes ? DISK_FOR_DELETE : DISK_FOR_WRITE) < COPIES * (before + bytes))
-        return false;
-    v->put_bytes += deletes ? 0 : bytes;
-    return true;
+    uint64_t room = disk_account_room(storage_account(v->node->store),
+                                      deletes ? DISK_FOR_DELETE : DISK_FOR_WRITE);
+    size_t before = (deletes ? eventual_pending_delete_bytes : eventual_pending_bytes)(v->pending) +
+                    v->next_batch.writes.len + v->running_batch.writes.len;
+    return before == 0 || room >= COPIES * (before + bytes);
 }
 
 /* Returns an error if this store must not accept the request. `*bytes` gets the size of its rows. */
@@ -183,7 +180,7 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "the disk is slower than the writes: try again in %d ms", BUSY_MS);
     }
-    if (!disk_has_room(v, only_deletes(w), pending_bytes, *bytes)) {
+    if (!disk_has_room(v, only_deletes(w), *bytes)) {
         v->refused += w->count;
         w->backoff_ms = FULL_MS;
         bool is_stuck = !only_deletes(w) && env_now(v->node->env) < v->deletes_first_until;
