@@ -215,6 +215,44 @@ TEST(log_gets_only_small_entries_while_compactions_have_the_room)
     buf_free(&body);
 }
 
+static void do_nothing(struct env_job *job)
+{
+    (void)job;
+}
+
+/* Returns the result of a large write to a leader whose engine has not looked at its files since the start. */
+static err_t put_before_first_look(uint64_t free_bytes)
+{
+    struct cluster *c = cluster_new(11);
+    struct machine *m = leader(c);
+    struct env_job slow = { .run = do_nothing, .done = do_nothing };
+    struct put big;
+    struct buf body = { 0 };
+    uint64_t available, total;
+    CHECK_EQ(env_disk_free(m->env, "/store", &available, &total, NULL), ERR_OK);
+    sim_disk_set_capacity(m->disk, total - available + free_bytes);
+    restart(m, SIM_CRASH_KILL);
+    sim_world_stall_lane(m->world, ENV_LANE_BULK, 60 * SECOND);
+    env_work(m->regions->lanes.bulk, &slow); /* the look waits behind this job */
+    settle(c, 1, STORES_1_TO_3);
+    hand_over(c, 1, m);
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    big_start(m, &big, &body, 40 << 10);
+    wait_for(c, &big);
+    CHECK(!storage_account(m->store)->has_looked);
+    run_for(c, 60 * SECOND);
+    put_big(c, m, 40 << 10);
+    cluster_free(c);
+    buf_free(&body);
+    return big.write.rc;
+}
+
+TEST(large_writes_wait_for_the_engines_first_look_only_on_a_short_disk)
+{
+    CHECK_EQ(put_before_first_look(500 << 20), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(put_before_first_look(UINT64_C(2) << 30), ERR_OK);
+}
+
 static void fill_to_4_percent(struct cluster *c, struct machine *m)
 {
     uint64_t available, total;
