@@ -457,5 +457,8 @@ err_t region_merge(struct region_store *rs, uint64_t id, struct region_epoch epo
                        "version %llu: region %llu has version %llu",
                        (unsigned long long)id, (unsigned long long)left->meta.merge_refused_up_to,
                        (unsigned long long)right->meta.id, (unsigned long long)right->meta.version);
+    if (region_is_alone(left) && (storage_check_records(rs->store, id, e) != ERR_OK ||
+                                  storage_check_records(rs->store, right->meta.id, e) != ERR_OK))
+        return ERR_UNAVAILABLE;
     return propose_fence(right, REGION_FENCE_UP, id, e);
 }

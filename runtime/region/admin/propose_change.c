@@ -48,8 +48,6 @@ err_t region_change_find(struct region_store *rs, uint64_t id, struct region_epo
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "another change of region %llu is running: try again when it is done",
                        (unsigned long long)id);
-    if (region_is_alone(r) && storage_check_records(rs->store, id, e) != ERR_OK)
-        return ERR_UNAVAILABLE;
     *ret = r;
     return ERR_OK;
 }
@@ -161,6 +159,8 @@ err_t region_split(struct region_store *rs, uint64_t id, struct region_epoch epo
     if (why != NULL)
         return err_set(e, ERR_INVALID_ARGUMENT, "region %llu cannot be split there: %s",
                        (unsigned long long)id, why);
+    if (region_is_alone(r) && storage_check_records(rs->store, id, e) != ERR_OK)
+        return ERR_UNAVAILABLE;
     rc = region_split_encode(&s, &body);
     /* The entry is decoded again only to check the peer ids, as every replica will do. */
     if (rc == ERR_OK && region_split_decode(buf_bytes(&body), &s) != ERR_OK)
@@ -346,6 +346,9 @@ err_t region_change_peers(struct region_store *rs, uint64_t id, struct region_ep
     err_t rc = region_change_find(rs, id, epoch, &r, e);
     if (rc == ERR_OK)
         rc = check_changes(r, changes, n, e);
+    /* With another member, the region could no longer refuse the writes that need its records. */
+    if (rc == ERR_OK && region_is_alone(r) && storage_is_in_doubt(rs->store, NULL))
+        rc = storage_check_records(rs->store, id, e);
     /* New voters could elect a leader without any voter that has confirmed a safe time. Its stamps must be above that
      * time, so the log gets such a stamp first: a change of peers has none of its own. */
     if (rc == ERR_OK)

@@ -92,6 +92,38 @@ TEST(a_region_without_its_records_proposes_nothing_that_needs_them)
     cluster_free(c);
 }
 
+/* Region 20 ends at k7, and region 30 follows. No read has met their unreadable records yet. */
+static struct cluster *with_unreadable_records(uint64_t seed)
+{
+    struct cluster *c = with_one_voter(seed, /* has_learner */ false);
+    struct machine *m = machine(c, 1);
+    struct put put;
+    CHECK_EQ(cas_now(c, m, "k8", /* from */ 0, /* seq */ 1, &put), ERR_OK);
+    split_at(c, 20, "k7", 30);
+    CHECK_EQ(storage_flush(m->store, NULL), ERR_OK);
+    restart(m, SIM_CRASH_KILL);
+    run_for(c, 5 * SECOND);
+    engine_mem_fail_reads(storage_engine(m->store), 1u << ENGINE_SESSIONS);
+    CHECK(!storage_is_in_doubt(m->store, NULL));
+    return c;
+}
+
+TEST(a_split_or_merge_that_is_the_first_to_need_unreadable_records_is_refused)
+{
+    for (unsigned merges = 0; merges <= 1; merges++) {
+        struct cluster *c = with_unreadable_records(658);
+        struct machine *m = machine(c, 1);
+        struct region_info left = info_of(m, 20), right = info_of(m, 30);
+        err_t rc = merges ? region_merge(m->regions, 20, epoch_of(&left), epoch_of(&right), NULL)
+                          : region_split(m->regions, 30, epoch_of(&right), encoded("k9"),
+                                         /* right */ 40, &(uint64_t){ 400 }, /* count */ 1, NULL);
+        run_for(c, 5 * SECOND);
+        CHECK_EQ(rc, ERR_UNAVAILABLE);
+        CHECK_EQ(put_now(c, m, "k7", "new"), ERR_OK);
+        cluster_free(c);
+    }
+}
+
 TEST(a_waiting_region_returns_although_its_last_write_was_refused)
 {
     struct cluster *c = with_one_voter(651, /* has_learner */ false);

@@ -93,7 +93,7 @@ err_t storage_refuse_unreadable(const struct storage *store, struct err *e);
 /* While the store is in doubt, reads the command's rows from the disk, and returns that error if it cannot. */
 MUST_USE err_t storage_check_readable(struct storage *store, uint64_t region,
                                       const struct command *command, struct err *e);
-/* The same for all deduplication records of the region. A split or merge reads them, and apply cannot refuse it. */
+/* The same for all deduplication records of a region, even before any doubt: apply cannot refuse a split or merge. */
 MUST_USE err_t storage_check_records(struct storage *store, uint64_t region, struct err *e);
 /* After storage_apply_run(): true if a request of the entry was not applied. Its results mean nothing. */
 bool storage_apply_has_skipped(const struct storage_apply *apply, uint32_t slot);

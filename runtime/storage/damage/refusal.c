@@ -1,7 +1,8 @@
 /* A region without another replica refuses the writes that need an unreadable row (damage.h).
  *
  *   the first one    is in the log already. Its batch is undone, and applied without that entry (store_apply.c)
- *   later ones       are not proposed, because the leader of a store in doubt reads their rows first */
+ *   later ones       are not proposed, because the leader of a store in doubt reads their rows first
+ *   splits, merges   are not proposed, because the leader always reads their records first */
 #include "storage/damage.h"
 
 #include <assert.h>
@@ -49,9 +50,7 @@ static bool lacks_records(struct storage *store, uint64_t region, size_t rows_ma
 
 err_t storage_check_records(struct storage *store, uint64_t region, struct err *e)
 {
-    return store->doubt.is_on && lacks_records(store, region, SIZE_MAX)
-               ? storage_refuse_unreadable(store, e)
-               : ERR_OK;
+    return lacks_records(store, region, SIZE_MAX) ? storage_refuse_unreadable(store, e) : ERR_OK;
 }
 
 /* The first deduplication record stands for all, because each write pays for this check. */
