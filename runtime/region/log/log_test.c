@@ -262,6 +262,25 @@ static void fill_to_4_percent(struct cluster *c, struct machine *m)
     run_for(c, 3 * SECOND);
 }
 
+TEST(changes_keep_their_room_while_a_compaction_borrows_it)
+{
+    enum { MIB = 1 << 20 };
+    struct cluster *c = cluster_new(10);
+    struct region_store *rs = leader(c)->regions;
+    struct disk_account *a = storage_account(rs->store);
+    disk_account_measured(a, &(struct disk_measurement){ 1000 * MIB, .available = 110 * MIB,
+                                                         .reserve_percent = 5,
+                                                         .has_compactions = true });
+    disk_account_looked(a, &(struct disk_look){ a->compactions, 40 * MIB, .is_busy = true });
+    CHECK_EQ(region_disk_space_for_changes(rs), 0);
+    rs->maintenance.storage.engine.running_compactions = 1;
+    CHECK_EQ(region_disk_space_for_changes(rs),
+             (110 + 40) * MIB - disk_account_floor(a, DISK_FOR_CHANGES));
+    a->available = disk_account_floor(a, DISK_FOR_WRITE);
+    CHECK_EQ(region_disk_space_for_changes(rs), 0);
+    cluster_free(c);
+}
+
 TEST(log_grows_only_while_a_majority_has_room)
 {
     struct cluster *c = cluster_new(10);

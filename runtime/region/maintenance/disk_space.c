@@ -94,7 +94,7 @@ void region_disk_space_update(struct region_store *rs)
     }
 }
 
-/* Free space that could not be allocated does not count for a while. */
+/* A running compaction gives back its inputs. Free space that could not be allocated does not count for a while. */
 uint64_t region_disk_space_for_changes(const struct region_store *rs)
 {
     const struct region_disk_space *d = &rs->maintenance.disk;
@@ -103,6 +103,9 @@ uint64_t region_disk_space_for_changes(const struct region_store *rs)
         return rs->preallocation.no_room ? 0 : UINT64_MAX;
     uint64_t needed = disk_account_floor(a, DISK_FOR_CHANGES),
              has = a->available + d->changes_bytes;
+    if (rs->maintenance.storage.engine.running_compactions > 0 && !rs->stats.disk_full)
+        needed = u64_max(needed - u64_min(needed, a->compactions),
+                         disk_account_floor(a, DISK_FOR_WRITE));
     if (env_now(rs->env) - d->failed_at < UNUSABLE_NS)
         needed += d->unusable_bytes;
     return has > needed ? has - needed : 0;
