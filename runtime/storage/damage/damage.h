@@ -65,7 +65,7 @@ void storage_forget_holes(struct storage *store);
 
 /* Makes the present holes durable. Blocks. */
 MUST_USE err_t storage_save_holes(struct storage *store, struct err *e);
-/* For an ascending scan of raw keys that has met a hole: appends the key behind it to `next`. False: there is none. */
+/* For an ascending scan that has met a hole: appends the key behind it to `next`. False: there is none. */
 bool storage_skip_hole(struct storage *store, const struct storage_scan *scan, struct buf *next);
 /* Leaves the old files to the operator, because they may have rows that were given up. Blocks. False: that has failed,
  * and was logged. */

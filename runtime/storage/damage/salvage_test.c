@@ -169,6 +169,31 @@ TEST(a_hole_does_not_spread_over_a_batch)
     fixture_free(&f);
 }
 
+TEST(a_scan_of_either_family_can_go_on_behind_its_hole)
+{
+    struct fixture f = filled(1);
+    write_both(&f, "aeh");
+    damage(&f, ENGINE_DEFAULT, KEY("b"), KEY("b\1"));
+    compact(&f);
+    restart(&f);
+    damage(&f, ENGINE_CAS, KEY("d"), KEY("g"));
+    compact(&f);
+    restart(&f);
+    for (int cas = 0; cas <= 1; cas++) {
+        struct storage_scan scan = { .ns = 1, .cas = cas, .limit = 100, .limit_bytes = 1000 };
+        struct buf found = { 0 }, next = { 0 };
+        bool more;
+        CHECK_EQ(storage_scan(f.store, &scan, add_key, &found, &more, &next, NULL), ERR_DATA_LOSS);
+        CHECK(storage_skip_hole(f.store, &scan, &next));
+        scan.start = buf_bytes(&next);
+        CHECK_EQ(storage_scan(f.store, &scan, add_key, &found, &more, &next, NULL), ERR_OK);
+        CHECK_BYTES(buf_bytes(&found), BYTES(cas ? "ah" : "acdefghij"));
+        buf_free(&found);
+        buf_free(&next);
+    }
+    fixture_free(&f);
+}
+
 TEST(a_lost_app_is_not_an_absent_one)
 {
     struct fixture f = filled(8);

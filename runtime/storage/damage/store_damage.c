@@ -405,9 +405,10 @@ bool storage_skip_hole(struct storage *store, const struct storage_scan *scan, s
     struct range_part hole;
     range_of_keys(&keys, scan->ns, scan->start, scan->end);
     guard_copy_holes(&store->guard, &holes);
-    assert(!scan->cas && !scan->down && keys.parts->family == ENGINE_DEFAULT);
-    bool has_more = holes_find(buf_bytes(&holes), keys.parts, /* down */ false, &hole) &&
-                    hole.end.data != NULL && bytes_compare(hole.end, keys.parts->end) < 0;
+    const struct range_part *part = &keys.parts[scan->cas];
+    assert(!scan->down && part->family == (scan->cas ? ENGINE_CAS : ENGINE_DEFAULT));
+    bool has_more = holes_find(buf_bytes(&holes), part, /* down */ false, &hole) &&
+                    hole.end.data != NULL && bytes_compare(hole.end, part->end) < 0;
     if (has_more)
         must_append(next,
                     bytes_from(hole.end.data + LAYOUT_KEY_HEAD, hole.end.len - LAYOUT_KEY_HEAD));
