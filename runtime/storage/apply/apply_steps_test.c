@@ -149,6 +149,25 @@ TEST(a_delete_that_saves_room_takes_none_and_its_tombstone_stays_for_the_retenti
     replica_close(&r);
 }
 
+TEST(a_restored_tombstone_counts_if_it_is_unlisted)
+{
+    struct replica r = replica_open();
+    for (unsigned saves_room = 0; saves_room <= 1; saves_room++) {
+        struct buf stored = { 0 };
+        txn_row_encode(&(struct txn_row){ .changed = 1, .saves_room = saves_room }, &stored);
+        begin_entry(&r);
+        fixture_add(&r.entry, &(struct command){ .kind = COMMAND_ROW,
+                                                 .namespace_id = NS,
+                                                 KEY("a"),
+                                                 .expected_version = 1 + saves_room,
+                                                 .value = buf_bytes(&stored) });
+        CHECK_EQ(end_entry(&r, 1).rc, ERR_OK);
+        CHECK_EQ(storage_apply_growth(r.apply, 0).unlisted, saves_room);
+        buf_free(&stored);
+    }
+    replica_close(&r);
+}
+
 TEST(the_end_of_a_lease_spares_a_key_that_was_written_again)
 {
     struct replica r = replica_open();

@@ -650,6 +650,15 @@ static bool is_delete(const struct command *command)
            (command->kind == COMMAND_ROW && command->deleted);
 }
 
+/* A value of another mode that looks like such a tombstone does no harm: the next measurement corrects the count. */
+static bool restores_unlisted(const struct command *command)
+{
+    struct txn_row row;
+    return command->kind == COMMAND_ROW &&
+           txn_row_decode(command->expected_version, command->value, &row) &&
+           txn_row_is_unlisted(&row);
+}
+
 /* A COMMAND_CLEAR removes an unknown amount. In `shifted` it counts as so much that the region is measured again. */
 #define CLEARED_BYTES (UINT64_C(1) << 36)
 
@@ -670,6 +679,7 @@ struct storage_growth storage_apply_growth(const struct storage_apply *apply, ui
             growth.other_bytes += command->key.len + command->value.len;
             growth.other_commands++;
             growth.other_deletes += is_delete(command);
+            growth.unlisted += restores_unlisted(command);
         }
     }
     return growth;
