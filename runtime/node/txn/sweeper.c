@@ -33,6 +33,13 @@ enum {
     LATE_MS = 20000,    /* each time that a range is so much further behind, it slows down less */
 };
 
+struct scan {
+    struct buf runs;     /* for spans_take_run() */
+    struct bytes unread; /* the rest of `runs`; empty: the scan is not running */
+    struct buf next;     /* where the first of these continues; empty: at its start */
+    uint64_t not_before; /* env_now() */
+};
+
 /* The keys of one namespace in one region, while term, epoch and pause stay the same. */
 struct range {
     struct node_sweeper *sweeper;
@@ -45,26 +52,22 @@ struct range {
     struct spans spans;
     struct agenda_part agenda;
     struct txn_timers_part timers;
-    uint64_t until;      /* entries that are due up to this stamp are being swept */
-    uint64_t caught_up;  /* the last stamp at which nothing was due, and no scan was running */
-    bool busy;           /* with a struct task */
-    bool is_behind;      /* its last batch was full */
-    bool knows_unlisted; /* the agenda has all unlisted tombstones, or a scan will find them */
-    struct {
-        bool is_for_unlisted; /* it reads versioned rows, and makes side rows of these tombstones */
-        struct buf runs;      /* of spans_begin_scan() */
-        struct bytes unread;  /* the rest of `runs`; empty: no scan is running */
-        struct buf next;      /* where the first of these continues; empty: at its start */
-        uint64_t not_before;  /* env_now() */
-    } scan;
+    uint64_t until;       /* entries that are due up to this stamp are being swept */
+    uint64_t caught_up;   /* the last stamp at which nothing was due, and no scan was running */
+    bool busy;            /* with a struct task */
+    bool is_behind;       /* its last batch was full */
+    bool knows_unlisted;  /* the agenda has all unlisted tombstones, or a scan will find them */
+    struct scan scan;     /* of side rows */
+    struct scan unlisted; /* of versioned rows; it makes side rows of these tombstones */
 };
 
-/* Reads a page of side rows, or writes a TXN_SWEEP. */
+/* Reads a page of a scan, or writes a TXN_SWEEP. */
 struct task {
     struct range *range;
     struct buf
         bytes; /* the page: a list of keys and rows with their lengths; or the body of the command */
     struct env_job job;
+    struct scan *scan;
     struct bytes unread; /* with `next`: the state of the scan after the page */
     struct buf next;
     struct buf side; /* of the last unlisted tombstone */
@@ -114,12 +117,18 @@ static struct range *range_find(const struct node_sweeper *s, uint64_t region, u
     return map_get(&s->by_id, bytes_from(id, sizeof id));
 }
 
+static void scan_free(struct scan *scan)
+{
+    buf_free(&scan->runs);
+    buf_free(&scan->next);
+}
+
 static void range_free(struct range *r)
 {
     buf_free(&r->start);
     buf_free(&r->end);
-    buf_free(&r->scan.runs);
-    buf_free(&r->scan.next);
+    scan_free(&r->scan);
+    scan_free(&r->unlisted);
     spans_free(&r->spans);
     free(r);
 }
@@ -147,7 +156,7 @@ static uint64_t unlisted_scan_at(const struct range *r)
 static bool is_idle(const struct range *r)
 {
     const struct node_sweeper *s = r->sweeper;
-    return r->agenda.keys.count == 0 && r->scan.unread.len == 0 &&
+    return r->agenda.keys.count == 0 && r->scan.unread.len == 0 && r->unlisted.unread.len == 0 &&
            u64_min(r->spans.due, unlisted_scan_at(r)) >
                s->now + hlc_pack(s->txn->limits->sweep.pause_ms, 0);
 }
@@ -397,10 +406,10 @@ static void read_page(struct env_job *job)
     const struct range *r = t->range;
     struct storage *store = r->sweeper->node->store;
     size_t room = r->sweeper->txn->limits->sweep.page_bytes / t->slowdown + 1;
-    struct bytes runs = t->unread = r->scan.unread, next = buf_bytes(&r->scan.next), start, end;
+    struct bytes runs = t->unread = t->scan->unread, next = buf_bytes(&t->scan->next), start, end;
     while (t->bytes.len < room && spans_take_run(&runs, &start, &end)) {
         struct storage_scan scan = { .ns = r->ns,
-                                     .cas = r->scan.is_for_unlisted,
+                                     .cas = t->scan == &r->unlisted,
                                      .start = bytes_compare(next, start) > 0 ? next : start,
                                      .end = end.len > 0 ? end : (struct bytes){ 0 },
                                      .limit = UINT32_MAX,
@@ -438,8 +447,6 @@ static void note_page(struct range *r, struct bytes page)
     uint64_t damaged = 0, now = region_hlc(n->regions);
     struct bytes key, row;
     struct txn_side side;
-    if (!r->scan.is_for_unlisted)
-        split_spans(r, page);
     while (take_from_page(&page, &key, &row)) {
         if (!txn_side_decode(row, &side)) {
             damaged++;
@@ -467,50 +474,61 @@ static void page_read(struct env_job *job)
     struct task *t = container_of(job, struct task, job);
     struct range *r = t->range;
     struct node *n = r->sweeper->node;
-    buf_free(&r->scan.next);
-    r->scan.next = buf_take(&t->next);
-    r->scan.unread = t->write.rc == ERR_OK ? t->unread : (struct bytes){ 0 };
-    r->scan.not_before = env_now(n->env) + pause_ns(r->sweeper);
+    struct scan *scan = t->scan;
+    bool is_of_spans = scan == &r->scan;
+    buf_free(&scan->next);
+    scan->next = buf_take(&t->next);
+    scan->unread = t->write.rc == ERR_OK ? t->unread : (struct bytes){ 0 };
+    scan->not_before = env_now(n->env) + pause_ns(r->sweeper);
     if (list_linked(&r->link)) {
+        if (is_of_spans)
+            split_spans(r, buf_bytes(&t->bytes));
         note_page(r, buf_bytes(&t->bytes));
         txn_timers_end_page(&r->timers);
     }
-    if (t->write.rc != ERR_OK) {
+    if (t->write.rc != ERR_OK)
         logger_warn(n->log, "the keys that may expire could not be read",
                     logger_err(&t->write.error));
+    if (t->write.rc != ERR_OK && is_of_spans) {
         spans_free(&r->spans); /* the next scan reads all rows */
         spans_init(&r->spans, &r->sweeper->spans, buf_bytes(&r->start));
     }
     r->agenda.reading = false;
-    if (r->scan.unread.len == 0) {
-        spans_end_scan(&r->spans);
-        buf_free(&r->scan.runs);
-        buf_free(&r->scan.next);
+    if (scan->unread.len == 0) {
+        if (is_of_spans)
+            spans_end_scan(&r->spans);
+        scan_free(scan);
     }
     task_end(t, t->write.rc == ERR_OK);
 }
 
+static bool may_begin(const struct range *r, const struct scan *scan)
+{
+    return scan->unread.len == 0 && scan->not_before <= env_now(r->sweeper->node->env);
+}
+
+/* The scan for unlisted tombstones can take minutes, so it reads only while no keys or timers wait for the other. */
 static void scan_if_needed(struct range *r, uint64_t now)
 {
     struct node_sweeper *s = r->sweeper;
-    bool may_begin = r->scan.unread.len == 0 && r->scan.not_before <= env_now(s->node->env);
-    if (may_begin && unlisted_scan_at(r) <= now) {
-        r->scan.is_for_unlisted = true;
+    if (may_begin(r, &r->unlisted) && unlisted_scan_at(r) <= now) {
         r->agenda.unlisted_due = UINT64_MAX;
-        spans_put_run(&r->scan.runs, buf_bytes(&r->start), buf_bytes(&r->end));
-        r->scan.unread = buf_bytes(&r->scan.runs);
-    } else if (may_begin && r->spans.due <= now) {
-        r->scan.is_for_unlisted = false;
+        spans_put_run(&r->unlisted.runs, buf_bytes(&r->start), buf_bytes(&r->end));
+        r->unlisted.unread = buf_bytes(&r->unlisted.runs);
+    }
+    if (may_begin(r, &r->scan) && r->spans.due <= now) {
         uint64_t keys_ms = agenda_lookahead_ms(&s->agenda),
                  timers_ms = agenda_lookahead_ms(&s->timers.agenda);
         spans_begin_scan(&r->spans, now + hlc_pack(keys_ms < timers_ms ? keys_ms : timers_ms, 0),
                          buf_bytes(&r->end), &r->scan.runs);
         r->scan.unread = buf_bytes(&r->scan.runs);
     }
-    if (r->scan.unread.len == 0 || !agenda_has_room_for_page(&s->agenda) ||
+    struct scan *scan = r->scan.unread.len > 0 ? &r->scan : &r->unlisted;
+    if (scan->unread.len == 0 || !agenda_has_room_for_page(&s->agenda) ||
         !txn_timers_have_room_for_page(&r->timers, now))
         return;
     struct task *t = task_new(r);
+    t->scan = scan;
     r->agenda.reading = r->timers.agenda.reading = true;
     t->job = (struct env_job){ .run = read_page, .done = page_read };
     env_work(s->lane, &t->job);

@@ -32,7 +32,8 @@ static struct {
     struct {
         uint32_t count, scans; /* the versioned rows of region 1 are so many unlisted tombstones */
         uint64_t changed;
-        bool are_known; /* to the region */
+        bool are_known;  /* to the region */
+        bool is_endless; /* each page says that more rows follow */
     } unlisted;
     struct txn_limits limits;
     struct {
@@ -175,7 +176,7 @@ err_t __wrap_storage_scan(struct storage *store, const struct storage_scan *scan
         t.sessions.failing_scans--;
         return err_set(e, ERR_UNAVAILABLE, "the disk has failed");
     }
-    *more = false;
+    *more = scan->cas && t.unlisted.is_endless;
     if (scan->cas)
         return scan_unlisted(row, user);
     if (scan->ns == 2)
@@ -558,5 +559,24 @@ TEST(unlisted_tombstones_of_an_earlier_leader_are_swept_also_after_a_failure)
     CHECK_EQ(end_sweep(1), 3);
     sim_world_run_for(t.world, 600 * SECOND);
     CHECK_EQ(t.unlisted.scans, 2);
+    end();
+}
+
+TEST(keys_expire_during_a_long_scan_for_unlisted_tombstones)
+{
+    begin(/* slowdown */ 1);
+    uint64_t now = __wrap_region_hlc(NULL);
+    t.stored = 1;
+    t.observer->changed(
+        t.observer, 1,
+        &(struct txn_change){
+            .ns = 1, .key = BYTES("k"), .stamp = now, .due = now + hlc_pack(31000, 0) });
+    t.unlisted.are_known = t.unlisted.is_endless = true;
+    sim_world_run_for(t.world, 30 * SECOND);
+    CHECK(t.unlisted.scans > 1 && end_sweep(1) == 0);
+    sim_world_run_for(t.world, 3 * SECOND);
+    CHECK_EQ(end_sweep(1), 1);
+    t.unlisted.is_endless = false;
+    sim_world_run_for(t.world, SECOND);
     end();
 }
