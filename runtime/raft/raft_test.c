@@ -98,6 +98,27 @@ TEST(a_candidate_steps_down_when_its_driver_commits_a_conf_change)
     raft_close(r);
 }
 
+/* The right half of a split begins like this. No message can have its term. */
+TEST(a_node_without_a_term_ignores_a_pre_vote_that_it_cannot_grant)
+{
+    struct raft_boot boot = {
+        .snap = { .index = 1, .term = 1, .conf = { .n = 3, .voters = 7, .id = { 1, 2, 3 } } }
+    };
+    struct raft_cfg cfg = {
+        .id = 1, .election_tick = 10, .heartbeat_tick = 3, .log = { ignore_entries, fit, snapshot }
+    };
+    struct raft *r = NULL;
+    CHECK_EQ(raft_open(&cfg, &boot, &r), ERR_OK);
+    struct raft_msg ask = { .type = RAFT_MSG_PREVOTE, .from = 2, .to = 1, .term = 1 };
+    step(r, ask);
+    CHECK_EQ(sent(r, 2).type, RAFT_MSG_TYPES);
+    ask.index = ask.log_term = 1;
+    step(r, ask);
+    struct raft_msg answer = sent(r, 2);
+    CHECK(answer.type == RAFT_MSG_PREVOTE_RESP && !answer.reject);
+    raft_close(r);
+}
+
 TEST(a_node_votes_once_per_term_even_if_it_forgets_its_leader)
 {
     struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 0, "12");

@@ -97,6 +97,8 @@ void raft_vote_reject(struct raft *r, const struct raft_msg *m)
                                .to = m->from,
                                .term = r->term,
                                .reject = true };
+    if (r->term == 0)
+        return; /* a pre-vote before this node's first term: a rejection with term 0 is invalid */
     attach_commit(r, &answer);
     raft_send(r, answer);
 }
