@@ -148,6 +148,27 @@ TEST(d23_replica_is_removed_only_for_a_valid_member)
     cluster_free(c);
 }
 
+/* Either snapshot would replace the replica by one that cannot be opened or removed. */
+TEST(offer_of_a_merged_region_or_of_a_later_term_is_refused)
+{
+    struct cluster *c = cluster_new(307);
+    struct machine *m = leader(c), *f = another_machine(c, m);
+    struct region_meta *meta = &region_find(m->regions, 1)->meta;
+    struct buf head = { 0 };
+    enum { MERGED, LATER_TERM, VALID };
+    for (unsigned kind = MERGED; kind <= VALID; kind++) {
+        struct raft_snap snap = { .index = 1000,
+                                  .term = info_of(m, 1).term + (kind == LATER_TERM) };
+        meta->ended = kind == MERGED;
+        struct region_message answer, offer = offer_of(m, f->id, &snap, &head);
+        meta->ended = false;
+        send_message(f, m->id, &offer);
+        CHECK_EQ(is_sent(f, m->id, 1, REGION_MSG_FETCH, &answer), kind == VALID);
+    }
+    buf_free(&head);
+    cluster_free(c);
+}
+
 /* The leader has replaced the peer on store `f` by a new one. Its offer for the new peer arrives only after the region
  * was recovered from the old replica on `f`. That is the only replica now, so it must stay. */
 TEST(offer_from_before_a_recovery_removes_no_replica)

@@ -556,7 +556,8 @@ static bool read_offer(const struct region_store *rs, uint64_t store,
     o->leader_store = store;
     o->leader = m->raft.from;
     o->leader_term = m->raft.term;
-    return o->meta.id == m->region_id && same_conf(&o->meta.conf, &m->raft.snap->conf) &&
+    return o->meta.id == m->region_id && !o->meta.ended &&
+           same_conf(&o->meta.conf, &m->raft.snap->conf) &&
            region_meta_peer(&o->meta, rs->store_id) == o->peer;
 }
 
@@ -681,7 +682,7 @@ void region_fetch_offer(struct region_store *rs, uint64_t store, const struct re
         return;
     }
     struct region_fetch *older = find_fetch(rs, m->region_id), *f = fetch_new(rs);
-    bool valid = read_offer(rs, store, m, &f->offer);
+    bool valid = read_offer(rs, store, m, &f->offer) && f->offer.term <= f->offer.leader_term;
     bool same_offer = valid && older != NULL && older->offer.snapshot_id == f->offer.snapshot_id;
     rs->stats.messages_refused += !valid;
     if (!valid || handle_without_fetch(rs, m) || (older != NULL && older->busy) || same_offer) {
