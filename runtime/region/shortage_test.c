@@ -198,4 +198,33 @@ TEST(shortage_of_memory_for_a_ready_keeps_the_hard_state)
     cluster_free(c);
 }
 
+/* The linker sends all calls of raft_apply_conf() here. This group gets no memory during the next one. */
+static const struct raft *starved;
+err_t __real_raft_apply_conf(struct raft *r, const struct raft_cc *cc, struct raft_conf *ret);
+err_t __wrap_raft_apply_conf(struct raft *r, const struct raft_cc *cc, struct raft_conf *ret);
+
+err_t __wrap_raft_apply_conf(struct raft *r, const struct raft_cc *cc, struct raft_conf *ret)
+{
+    realloc_fails = r == starved;
+    err_t rc = __real_raft_apply_conf(r, cc, ret);
+    starved = realloc_fails ? NULL : starved;
+    realloc_fails = false;
+    return rc;
+}
+
+/* A replica that went on would count votes and acknowledgements by the old configuration. */
+TEST(shortage_of_memory_for_a_change_of_peers_stops_the_store)
+{
+    struct cluster *c = cluster_of(952, /* stores */ 4, /* behind_max */ 0);
+    struct machine *f = follower(c, 1);
+    starved = region_find(f->regions, 1)->raft;
+    f->regions->config.failed = NULL;
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
+    run_for(c, SECOND);
+    CHECK(starved == NULL && region_stats(f->regions)->store_failed);
+    restart(f, SIM_CRASH_KILL);
+    CHECK_EQ(info_of(f, 1).peer_count, 4);
+    cluster_free(c);
+}
+
 TEST_MAIN()

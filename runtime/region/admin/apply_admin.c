@@ -60,6 +60,12 @@ static void note_missing_right(struct region *left, const struct region_merge *m
         logger_u64("region", left->meta.id), logger_u64("right", right));
 }
 
+static bool has_merged_keys(const struct region_meta *right, const struct region_merge *m)
+{
+    return bytes_equal(buf_bytes(&right->start), m->start) &&
+           bytes_equal(buf_bytes(&right->end), m->end);
+}
+
 /* Returns true if a merge need not wait for its right region any more. The merge waits until this store has applied the
  * right region's fence. The fence is the log entry that stops all writes to that region, so its rows are final then.
  *
@@ -73,9 +79,11 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
     if (region_merge_decode(body, &m) != ERR_OK || region_merge_refused(&left->meta, &m) != NULL)
         return true; /* the merge will be refused, so it needs no right region */
     struct region *right = region_find(rs, m.right);
-    /* A right region that `flotilla recover` has brought back since the merge has newer rows, and must stay. */
+    /* A right region that `flotilla recover` has brought back since the merge has newer rows, and must stay. So must
+     * one whose keys after its fence differ from those in the entry. */
     if (right == NULL ||
-        region_recoveries(right->meta.version) > region_recoveries(m.right_version)) {
+        region_recoveries(right->meta.version) > region_recoveries(m.right_version) ||
+        (right->applied >= m.index && !has_merged_keys(&right->meta, &m))) {
         note_missing_right(left, &m);
         return false;
     }
@@ -176,6 +184,9 @@ static err_t prepare_split(struct region_admin *admin, struct storage_apply *app
         rc = region_split_cut(&admin->meta, &split, &admin->right);
     if (rc != ERR_OK)
         return rc;
+    assert(bytes_equal(buf_bytes(&admin->meta.end), buf_bytes(&admin->right.start)));
+    assert(bytes_equal(buf_bytes(&admin->right.end), buf_bytes(&admin->region->meta.end)));
+    assert(admin->right.version == admin->meta.version && admin->right.id != admin->meta.id);
     region_meta_record_entry(&admin->meta, admin->hlc, /* merged_with */ 0);
     region_meta_record_entry(&admin->right, admin->hlc, /* merged_with */ 0);
     storage_apply_split(apply, admin->right.id);
@@ -210,6 +221,7 @@ static err_t prepare_merge(struct region_admin *admin, struct storage_apply *app
     admin->merged = rc == ERR_OK ? region_find(admin->region->rs, m.right) : NULL;
     if (admin->merged == NULL)
         return ERR_DATA_LOSS; /* unexpected: region_admin_may_apply() has found the region */
+    assert(admin->merged->applied >= m.index); /* its rows are final */
     rc = region_merge_apply(&admin->meta, &m);
     if (rc != ERR_OK)
         return rc;
@@ -256,10 +268,12 @@ err_t region_admin_prepare(struct region *r, const struct raft_ent *ent, uint32_
     bool is_command = decode_admin_command(ent, &kind, &body),
          fits = !is_command || is_applicable(&r->meta, kind, body);
     assert(admin->kind == REGION_ADMIN_NONE);
+    assert(ent->index == r->applied + 1 && ent->index <= r->log.commit_durable);
     err_t rc = storage_apply_entry(batch->apply, r->meta.id, ent,
                                    fits ? r->meta.version : NO_VERSION, slot);
     if (rc != ERR_OK || !fits)
         return rc;
+    assert(*slot == 0); /* the entry is alone in its batch */
     *admin = (struct region_admin){ .region = r };
     rc = region_meta_copy(&r->meta, &admin->meta);
     if (rc != ERR_OK)
@@ -288,6 +302,7 @@ static void adopt_meta(struct region *r, struct region_meta *meta)
 {
     struct region_meta old = r->meta;
     struct storage_range keys = region_meta_keys(meta);
+    assert(meta->id == old.id && bytes_equal(keys.start, buf_bytes(&old.start)));
     region_ranges_resize(&r->rs->ranges, r->range, &keys, meta->version);
     r->meta = *meta;
     *meta = (struct region_meta){ 0 };
@@ -372,6 +387,7 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
 static void merge_applied(struct region_store *rs, struct region_admin *admin)
 {
     struct region *left = admin->region, *right = admin->merged;
+    assert(right == region_right_neighbour(left));
     region_load_merged(left, right);
     if (left->apply.changes_since < right->apply.changes_since)
         left->apply.changes_since = right->apply.changes_since;
@@ -394,8 +410,10 @@ static void peers_applied(struct region_store *rs, struct region_admin *admin)
 {
     struct region *r = admin->region;
     region_safe_withdraw(r);
-    /* a refused change stops the group, which is logged (raft_broken()) */
-    (void)!raft_apply_conf(r->raft, &admin->peers, NULL);
+    /* A refused change stops the group, which is logged (raft_broken()). Without memory the group would go on with the
+     * old voters, so the store stops. */
+    if (raft_apply_conf(r->raft, &admin->peers, NULL) == ERR_NOMEM)
+        region_fail(rs, ERR_NOMEM, &(struct err){ ERR_NOMEM, "no memory for a change of peers" });
     adopt_meta(r, &admin->meta);
     /* the members that have refused a snapshot are recorded by their positions in the old configuration */
     r->refusals = (struct region_refusals){ 0 };

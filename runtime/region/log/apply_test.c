@@ -1,4 +1,5 @@
-/* Tests the order in which a store applies the entries of its regions. */
+/* Tests which entries of its regions a store applies, and in which order. */
+#include "admin/merge.h"
 #include "testing/fixture_chaos.inc"
 
 /* The store applies one entry a second. It leads the right region, and follows the left one. */
@@ -24,6 +25,39 @@ TEST(backlog_of_a_follower_does_not_hold_up_the_other_regions_of_its_store)
     CHECK(info_of(slow, 1).applied < info_of(leader(c), 1).applied);
     run_for(c, WRITES * SECOND);
     CHECK_EQ(info_of(slow, 1).applied, info_of(leader(c), 1).applied);
+    buf_free(&body);
+    cluster_free(c);
+}
+
+/* The entry gives region 20 the keys of region 30 too. No replica may apply it. */
+TEST(merge_that_names_other_keys_than_its_right_region_has_is_not_applied)
+{
+    struct cluster *c = cluster_new(831);
+    struct buf body = { 0 };
+    struct err e = { 0 };
+    split_at(c, 1, "k3", 20);
+    split_at(c, 20, "k6", 30);
+    run_for(c, 2 * SECOND);
+    struct machine *m = leader_of(c, 1);
+    struct region *left = region_find(m->regions, 1);
+    struct region_merge wrong = { .conf_ver = left->meta.conf_ver,
+                                  .version = left->meta.version,
+                                  .right = 20,
+                                  .right_version = info_of(m, 20).version,
+                                  .index = STORAGE_FIRST_INDEX,
+                                  .term = STORAGE_FIRST_TERM,
+                                  .start = encoded("k3"),
+                                  .end_unbounded = true };
+    CHECK_EQ(region_merge_encode(&wrong, &body), ERR_OK);
+    CHECK_OK(region_change_propose(left, COMMAND_MERGE, buf_bytes(&body), &e), e);
+    env_timer_start(m->env, &m->kick, 0);
+    run_for(c, 3 * SECOND);
+    for (uint64_t id = 1; id <= MEMBERS; id++) {
+        CHECK_EQ(region_stats(machine(c, id)->regions)->merges, 0);
+        CHECK_EQ(region_stats(machine(c, id)->regions)->missing_regions, 1);
+    }
+    CHECK_EQ(put_now(c, leader_of(c, 20), "k4", "v"), ERR_OK);
+    CHECK_EQ(put_now(c, leader_of(c, 30), "k7", "v"), ERR_OK);
     buf_free(&body);
     cluster_free(c);
 }
