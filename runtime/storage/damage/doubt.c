@@ -9,8 +9,11 @@
  *                 With the text STORAGE_WAITING it counts only for an engine that does not open at all */
 #include "storage/damage.h"
 
+#include <assert.h>
+
 #include "base/duration.h"
 #include "base/must.h"
+#include "start_cases.h"
 #include "storage/waiting.h"
 #include "store/store_int.h"
 
@@ -115,28 +118,37 @@ void store_retry_read(struct storage *store)
     env_lock_leave(store->failure_lock);
 }
 
+/* `error`: the text of the file UNREADABLE. */
+static err_t resume_doubt(struct storage *store, const char *error, struct err *e)
+{
+    struct engine_fault fault = engine_fault_of(error);
+    struct err cause;
+    bool persists = fails_again(store, &fault) ||
+                    (fault.kind == FAULT_UNKNOWN && store_has_order_for(store, error));
+    err_set(&cause, ERR_CORRUPTION, "%.*s", (int)strcspn(error, "\n"), error);
+    enum start_action action = start_cases_find(store, persists ? FOUND_UNREADABLE : FOUND_READABLE,
+                                                store_has_order_for(store, cause.msg));
+    if (action == START_OPENS)
+        return store_remove_mark(store, "UNREADABLE", e);
+    logger_error(store->log_to, "a file still cannot be read", logger_text("error", cause.msg));
+    store->doubt.cause = cause;
+    store->doubt.is_on = true;
+    if (action == START_IN_DOUBT)
+        return ERR_OK;
+    assert(action == START_AGAIN);
+    *e = store->damage.cause = cause;
+    return e->code;
+}
+
 err_t store_resume_doubt(struct storage *store, struct err *e)
 {
     struct buf mark = { 0 };
     bool exists;
     err_t rc = store_read_text(store, "UNREADABLE", &mark, &exists, e);
-    const char *error = (const char *)mark.data;
-    struct engine_fault fault = engine_fault_of(error);
-    if (exists && (fails_again(store, &fault) ||
-                   (fault.kind == FAULT_UNKNOWN && store_has_order_for(store, error)))) {
-        err_set(&store->doubt.cause, ERR_CORRUPTION, "%.*s", (int)strcspn(error, "\n"), error);
-        logger_error(store->log_to, "a file still cannot be read",
-                     logger_text("error", store->doubt.cause.msg));
-        store->doubt.is_on = true;
-    } else if (exists) {
-        rc = store_remove_mark(store, "UNREADABLE", e);
-    }
+    if (exists)
+        rc = resume_doubt(store, (const char *)mark.data, e);
     buf_free(&mark);
-    if (!store->doubt.is_on || !store_has_order_for(store, store->doubt.cause.msg) ||
-        storage_salvages(store, &error) >= store->config.limits.salvages_max)
-        return rc;
-    *e = store->damage.cause = store->doubt.cause;
-    return e->code;
+    return rc;
 }
 
 /* ---- The order ---- */

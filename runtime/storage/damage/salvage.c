@@ -21,6 +21,7 @@
 #include "base/must.h"
 #include "chunk.h"
 #include "engine/engine_front.h"
+#include "start_cases.h"
 #include "storage/waiting.h"
 #include "store/store_int.h"
 
@@ -656,8 +657,11 @@ err_t store_salvage(struct storage *store, const struct err *cause, bool reads_a
     err_t rc =
         cause->code == ERR_DATA_LOSS ? ERR_CORRUPTION : s.ops->open(store->env, &config, &s.old, e);
     bool has_no_rows = rc == ERR_CORRUPTION;
-    s.lacks_order = has_no_rows && !store_has_order_for(store, /* any file */ "") &&
-                    !store_has_order_to_wait(store);
+    if (has_no_rows) {
+        bool has_order =
+            store_has_order_for(store, /* any file */ "") || store_has_order_to_wait(store);
+        s.lacks_order = start_cases_find(store, FOUND_NO_ROWS, has_order) == START_WAITS;
+    }
     if (!s.lacks_order)
         logger_warn(store->log_to, "salvaging the rows of a damaged engine", logger_err(cause));
     if (rc == ERR_OK) {

@@ -15,6 +15,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "env/marks.h"
+#include "start_cases.h"
 #include "store/store_int.h"
 
 enum { DAY_S = 24 * 60 * 60, SALVAGED_BYTES_MAX = 1 << 20 };
@@ -130,18 +131,6 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
 {
     unsigned earlier = recent_salvages(store, NULL, NULL);
     uint64_t began = env_now(store->env);
-    bool has_order =
-        store->doubt.has_order &&
-        (store_has_order_for(store, cause->msg) ||
-         (store_has_order_to_wait(store) && engine_fault_of(cause->msg).data_file == 0));
-    /* ERR_DATA_LOSS is no message of the engine: the store has found that files are gone */
-    if (!has_order && cause->code != ERR_DATA_LOSS && !engine_proves_damage(cause->msg))
-        return await_order(store, *cause, e);
-    if (earlier >= store->config.limits.salvages_max)
-        return err_set(e, ERR_DATA_LOSS,
-                       "its disk is bad: files were damaged %u times within a day, and now again: "
-                       "%s\nReplace this store. To try it once more, delete its file SALVAGED",
-                       earlier, cause->msg);
     env_mark(store->env, ENV_MARK_ENGINE_SALVAGED);
     /* a disk that fails again has more damage, and each restart would find only one */
     err_t rc = store_salvage(store, cause, earlier + 1 >= STORAGE_BAD_DISK_SALVAGES, e);
@@ -157,6 +146,35 @@ static err_t salvage(struct storage *store, const struct err *cause, struct err 
     logger_info(store->log_to, "the engine was salvaged",
                 logger_u64("ms", (env_now(store->env) - began) / MS));
     return record_salvage(store, cause->msg, e);
+}
+
+static enum start_finding finding_of(const struct err *cause)
+{
+    /* ERR_DATA_LOSS is no message of the engine: the store has found that files are gone */
+    return cause->code == ERR_OK              ? FOUND_NOTHING
+           : cause->code == ERR_DATA_LOSS     ? FOUND_LOSS
+           : engine_proves_damage(cause->msg) ? FOUND_WRONG_BYTES
+                                              : FOUND_READ_ERROR;
+}
+
+static err_t act_on(struct storage *store, const struct err *cause, struct err *e)
+{
+    bool has_order =
+        store->doubt.has_order && cause->code != ERR_OK &&
+        (store_has_order_for(store, cause->msg) ||
+         (store_has_order_to_wait(store) && engine_fault_of(cause->msg).data_file == 0));
+    enum start_action action = start_cases_find(store, finding_of(cause), has_order);
+    if (action == START_SALVAGES)
+        return salvage(store, cause, e);
+    if (action == START_WAITS)
+        return await_order(store, *cause, e);
+    if (action == START_GIVES_UP)
+        return err_set(e, ERR_DATA_LOSS,
+                       "its disk is bad: files were damaged %u times within a day, and now again: "
+                       "%s\nReplace this store. To try it once more, delete its file SALVAGED",
+                       recent_salvages(store, NULL, NULL), cause->msg);
+    assert(action == START_OPENS && cause->code == ERR_OK);
+    return ERR_OK;
 }
 
 static err_t note_kept_files(void *store, const char *name, bool is_dir)
@@ -185,7 +203,7 @@ err_t store_salvage_if_damaged(struct storage *store, const struct err *found, s
     else if (rc == ERR_OK && exists && cause.code == ERR_OK)
         err_set(&cause, ERR_CORRUPTION, "%s", (const char *)mark.data);
     buf_free(&mark);
-    return rc == ERR_OK && cause.code != ERR_OK ? salvage(store, &cause, e) : rc;
+    return rc == ERR_OK ? act_on(store, &cause, e) : rc;
 }
 
 /* ---- Old files ---- */
