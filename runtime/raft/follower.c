@@ -1,6 +1,8 @@
 /* How a follower handles messages: appends, heartbeats, snapshots and others. */
 #include "raft_int.h"
 
+#include <assert.h>
+
 static void commit_to(struct raft *r, raft_index index)
 {
     if (index > r->log.commit)
@@ -10,6 +12,8 @@ static void commit_to(struct raft *r, raft_index index)
 /* Answers an append or a snapshot. If `m` carries a round of heartbeats, this is the answer to that too. */
 static void ack(struct raft *r, const struct raft_msg *m, raft_index index)
 {
+    assert(r->role == RAFT_FOLLOWER && m->term == r->term && m->from == r->lead);
+    assert(index <= raft_log_last(&r->log));
     if (m->ctx != 0)
         raft_vote_renew_promise(r, m);
     raft_send(r, (struct raft_msg){
@@ -51,6 +55,8 @@ void raft_follower_handle_append(struct raft *r, const struct raft_msg *m)
         raft_index last_in_message = m->index + m->nents;
         if (!append_new_entries(r, m))
             return;
+        assert(raft_log_match(&r->log, last_in_message,
+                              m->nents > 0 ? m->ents[m->nents - 1].term : m->log_term));
         /* our entries after those of the message may differ from the leader's, so they are not committed */
         commit_to(r, m->commit < last_in_message ? m->commit : last_in_message);
         ack(r, m, last_in_message);

@@ -2,6 +2,8 @@
  * transfer. */
 #include "raft_int.h"
 
+#include <assert.h>
+
 /* ---- Sending ---- */
 
 /* Returns the commit index that the members are told. */
@@ -18,6 +20,7 @@ bool raft_leader_send_snapshot(struct raft *r, unsigned place)
     if (!(p->active || p->was_active) ||
         !r->cfg.log.snapshot(r->cfg.log.ctx, r->conf.id[place], &snap) || snap.index == 0)
         return false;
+    assert(r->role == RAFT_LEADER && snap.index <= r->log.commit);
     struct raft_snap *copy = raft_snap_copy(r, &snap);
     if (copy == NULL)
         return false;
@@ -44,6 +47,7 @@ bool raft_leader_send(struct raft *r, unsigned place, bool even_if_empty)
                            raft_peer_room(p, &r->window, r->cfg.max_msg_bytes), &bytes);
     if (n == 0 && !even_if_empty)
         return false;
+    assert(r->role == RAFT_LEADER && p->match < p->next && p->next + n <= end);
     bool has_round = raft_flag(r, RAFT_APPEND_ROUNDS);
     raft_send(r, (struct raft_msg){ .type = RAFT_MSG_APP,
                                     .to = r->conf.id[place],
@@ -104,6 +108,7 @@ static void broadcast_soon(struct raft *r)
 
 void raft_leader_send_heartbeats(struct raft *r)
 {
+    assert(r->role == RAFT_LEADER && r->promise.ended_transfer <= r->transfers);
     (void)begin_lease_round(r);
     for (unsigned i = 0; i < r->conf.n; i++) {
         struct raft_peer *p = &r->peers[i];
@@ -122,6 +127,8 @@ void raft_leader_send_heartbeats(struct raft *r)
 
 void raft_leader_send_timeout_now(struct raft *r, raft_id to)
 {
+    assert(r->role == RAFT_LEADER && to != r->cfg.id);
+    assert(r->transfers > r->promise.ended_transfer); /* the voters ignore one that has ended */
     raft_send(r, (struct raft_msg){ .type = RAFT_MSG_TIMEOUT_NOW, .to = to, .ctx = r->transfers });
 }
 
@@ -129,6 +136,8 @@ void raft_leader_send_timeout_now(struct raft *r, raft_id to)
 
 void raft_leader_append_own(struct raft *r, struct raft_ent *ents, uint32_t n)
 {
+    assert(r->role == RAFT_LEADER && r->vote == r->cfg.id && r->transferee == RAFT_NONE);
+    assert(raft_log_last_term(&r->log) <= r->term);
     for (uint32_t i = 0; i < n; i++) {
         ents[i].term = r->term;
         ents[i].index = raft_log_last(&r->log) + 1;
@@ -220,11 +229,23 @@ raft_index raft_leader_committable(const struct raft *r)
     return index;
 }
 
+/* Returns the mask of the members that have acknowledged the entry. */
+static uint16_t members_with(const struct raft *r, raft_index index)
+{
+    uint16_t members = 0;
+    for (unsigned i = 0; i < r->conf.n; i++)
+        members |= r->peers[i].match >= index ? conf_bit(i) : 0;
+    return members;
+}
+
 bool raft_leader_commit(struct raft *r)
 {
     raft_index index = raft_leader_committable(r);
     if (index == 0 || (index >= r->held.lo && index < r->held.hi))
         return false;
+    assert(r->role == RAFT_LEADER && index > r->log.commit);
+    assert(raft_log_match(&r->log, index, r->term));
+    assert(quorum_has(r->conf.voters, r->conf.outgoing, members_with(r, index)));
     r->log.commit = index;
     return true;
 }

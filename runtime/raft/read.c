@@ -26,6 +26,9 @@ void raft_read_answer(struct raft *r, raft_index index, uint64_t ctx)
 /* Answers a read: sends its index to the node that has requested it, or puts the read into this node's next Ready. */
 static void answer_read(struct raft *r, const struct raft_waiting_read *w)
 {
+    assert(r->role == RAFT_LEADER && w->index <= r->log.commit);
+    /* an entry of an earlier term may be behind what earlier leaders have committed */
+    assert(w->index < r->log.base || raft_log_match(&r->log, w->index, r->term));
     if (w->from == r->cfg.id)
         raft_read_answer(r, w->index, w->ctx);
     else

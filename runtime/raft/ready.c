@@ -281,6 +281,7 @@ static uint64_t take_committed(struct raft *r, struct raft_range *ret)
         n = 1;
         bytes = 0;
     }
+    assert(lo > l->applied && lo + n <= hi);
     *ret = (struct raft_range){ lo, lo + n };
     l->applying = lo + n - 1;
     l->apply_bytes += bytes;
@@ -425,6 +426,9 @@ const struct raft_ready *raft_ready(struct raft *r)
     struct raft_turn *t = r->turn;
     struct raft_ready *rd = &t->ready;
     *rd = (struct raft_ready){ .lead = r->lead, .role = r->role, .hs = hard_state(r) };
+    assert(rd->hs.term >= r->hs_given.term && rd->hs.commit >= r->hs_given.commit);
+    assert(rd->hs.term > r->hs_given.term || r->hs_given.vote == RAFT_NONE ||
+           rd->hs.vote == r->hs_given.vote);
     rd->soft_changed = r->lead != r->lead_given || r->role != r->role_given;
     rd->hs_changed = !hs_equal(rd->hs, r->hs_given);
     rd->ents = (struct raft_range){ l->staged + 1, raft_log_last(l) + 1 };

@@ -37,6 +37,7 @@ static void draw_election_timeout(struct raft *r)
 /* Enters `term`. Clears all that belongs to the old role or term, and draws a new election timeout. */
 static void reset_for_role(struct raft *r, raft_term term)
 {
+    assert(term >= r->term);
     if (term != r->term) {
         r->term = term;
         r->vote = RAFT_NONE; /* only in a new term: within a term the vote must survive */
@@ -88,6 +89,7 @@ void raft_role_become_candidate(struct raft *r)
 void raft_role_become_leader(struct raft *r)
 {
     struct raft_ent empty = { .type = RAFT_ENT_NORMAL };
+    assert(quorum_has(r->conf.voters, r->conf.outgoing, r->granted));
     change_role(r, RAFT_LEADER);
     reset_for_role(r, r->term);
     r->lead = r->cfg.id;

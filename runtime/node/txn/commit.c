@@ -1,5 +1,7 @@
 #include "commit.h"
 
+#include <assert.h>
+
 #include "answer.h"
 #include "base/codec.h"
 #include "base/container.h"
@@ -13,6 +15,7 @@
 
 static void commit_free(struct txn_commit *c)
 {
+    assert(c->pause.txn == NULL && c->pause.places == NULL); /* no timer or queue points to it */
     if (c->is_admitted)
         pool_add(&c->txn->admitted, c->request.message->namespace_id, -1);
     txn_turn_free(c->turn);
@@ -79,6 +82,7 @@ void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
 
 void txn_commit_fail(struct txn_commit *c, err_t rc, const char *why)
 {
+    assert(rc != ERR_OK);
     why = why != NULL ? why : text_of(rc);
     if (c->procedure != NULL)
         c->procedure->ended(c->procedure, NULL, rc, why);
@@ -94,6 +98,7 @@ static void refuse(struct txn_commit *c, err_t rc, const char *why, struct regio
     struct command asked = { .region_id = q->context->region_id,
                              .namespace_id = q->namespace_id,
                              .key = c->request.primary };
+    assert(rc != ERR_OK && c->procedure == NULL);
     uint32_t backoff_ms = rc == ERR_SERVER_IS_BUSY ? c->write.backoff_ms : 0;
     c->txn->refuse(c->txn->kv, &c->call, rc, why, backoff_ms, &hint, &asked, 1);
     commit_free(c);
@@ -172,6 +177,10 @@ static void propose(struct txn_commit *c, const struct region_info *region)
     const PbContext *context = r->message->context;
     struct region_write *w = &c->write;
     struct buf ops = { 0 };
+    assert(c->procedure == NULL && !r->has_ranges && r->count > 0);
+    /* The region was found by the primary, and is_one_step() has compared only the first and the last key. */
+    assert(bytes_compare(r->ops[0].key, r->primary) <= 0 &&
+           bytes_compare(r->primary, r->ops[r->count - 1].key) <= 0);
     for (uint32_t i = 0; i < r->count; i++)
         txn_put_op(&ops, &r->ops[i]);
     struct txn_step step = { .kind = TXN_COMMIT,
@@ -196,6 +205,8 @@ static void propose(struct txn_commit *c, const struct region_info *region)
     err_t rc = command_make_txn(&c->command, &step, &c->encoded, &w->error);
     c->body = buf_bytes(&c->encoded);
     buf_free(&ops);
+    assert(rc != ERR_OK || (bytes_equal(c->command.key, r->ops[0].key) &&
+                            bytes_equal(c->command.last_key, r->ops[r->count - 1].key)));
     /* also if this store does not lead: the write may wait for an election that it wins */
     if (rc == ERR_OK)
         rc = txn_check_leases(c->txn, &c->command, &w->error);
@@ -233,6 +244,7 @@ static void attempt_in_turn(struct txn_commit *c)
     struct err e;
     bool has_checks = c->request.message->n_checks > 0 || c->procedure != NULL;
     bool is_large = c->procedure != NULL && c->request.count > c->txn->limits->part.ops;
+    assert(c->procedure != NULL || (c->is_charged && c->is_admitted));
     if ((has_checks && c->pause.count < c->txn->limits->tries_without_turn) || is_large ||
         txn_turn_take(c->txn, &c->request, &c->pause, &c->turn))
         txn_attempt(c);
@@ -245,6 +257,7 @@ static bool admit(struct txn_commit *c)
 {
     struct node_txn *t = c->txn;
     uint32_t ns = c->request.message->namespace_id;
+    assert(c->is_charged && !c->is_admitted);
     c->ahead = pool_held(&t->admitted, ns);
     c->is_admitted = !forecast_is_late(&t->forecast, ns, c->ahead, c->call.request->deadline,
                                        env_now(t->node->env));

@@ -20,6 +20,8 @@
  *    deleted when no crash can undo the merge (remove.c). */
 #include "merge.h"
 
+#include <assert.h>
+
 #include "base/codec.h"
 #include "base/container.h"
 #include "env/marks.h"
@@ -82,6 +84,7 @@ const char *region_fence_command_refused(const struct region_meta *meta,
 void region_fence_command_apply(struct region_meta *meta, const struct region_fence_command *f,
                                 raft_index index, raft_term term)
 {
+    assert(region_fence_command_refused(meta, f) == NULL);
     meta->version++;
     if (f->kind == REGION_FENCE_REFUSE)
         meta->merge_refused_up_to = f->other;
@@ -150,6 +153,8 @@ const char *region_merge_refused(const struct region_meta *meta, const struct re
 err_t region_merge_apply(struct region_meta *meta, const struct region_merge *m)
 {
     struct buf end = { 0 };
+    assert(region_merge_refused(meta, m) == NULL);
+    assert(m->end_unbounded || bytes_compare(buf_bytes(&meta->end), m->end) < 0);
     err_t rc = buf_append(&end, m->end);
     if (rc != ERR_OK)
         return rc;
@@ -202,6 +207,8 @@ static err_t propose_fence(struct region *r, enum region_fence_command_kind kind
     env_mark(r->rs->env, ENV_MARK_FENCE_CHANGED);
     struct region_fence_command f = { kind, r->meta.conf_ver, r->meta.version, other };
     struct buf body = { 0 };
+    assert(leads(r) && r->applied >= r->writes.last_change);
+    assert(region_fence_command_refused(&r->meta, &f) == NULL);
     err_t rc = region_fence_command_encode(&f, &body);
     if (rc == ERR_OK)
         rc = region_change_propose(r, COMMAND_FENCE, buf_bytes(&body), e);
@@ -223,6 +230,8 @@ static void propose_merge(struct region *left, const struct region *right)
                               .end = buf_bytes(&from->end),
                               .end_unbounded = from->end_unbounded };
     struct buf body = { 0 };
+    assert(leads(left) && leads(right) && from->fence.by == left->meta.id);
+    assert(region_merge_refused(&left->meta, &m) == NULL);
     if (region_merge_encode(&m, &body) == ERR_OK)
         (void)!region_change_propose(left, COMMAND_MERGE, buf_bytes(&body), NULL);
     buf_free(&body);

@@ -138,6 +138,10 @@ static void start_clearing(struct region_removal *removal)
     assert(removal->range == NULL ||
            (removal->range->state == REGION_REMOVING && removal->range->region == NULL));
     assert(removal->range == NULL || !removal->meta.ended); /* the rows of a merged region stay */
+    /* the deleted keys are the reserved ones, so no other region has them */
+    assert(removal->range == NULL ||
+           (bytes_equal(removal->range->keys.start, buf_bytes(&removal->meta.start)) &&
+            bytes_equal(removal->range->keys.end, buf_bytes(&removal->meta.end))));
     removal->rs->bulk_writes++;
     removal->error = (struct err){ 0 };
     removal->job = (struct env_job){ .run = clear_run, .done = clear_done };
@@ -188,6 +192,8 @@ static void start_logging(struct region_removal *removal)
 static void replica_retired(struct region *r, void *user)
 {
     struct region_removal *removal = user;
+    assert(r->apply.tasks == 0 && r->reads.running == 0);
+    assert(r->apply.admin_batch <= r->rs->durable_batch); /* no start needs its log */
     /* takes the meta over, so that region_close() does not free it */
     removal->meta = r->meta;
     r->meta = (struct region_meta){ .id = removal->meta.id };

@@ -1,6 +1,8 @@
 /* Damaged replicas step aside, and are healed (damage.h). */
 #include "damage.h"
 
+#include <assert.h>
+
 #include "base/container.h"
 #include "base/must.h"
 #include "base/u64.h"
@@ -65,6 +67,7 @@ void region_damage_end(struct region *r)
 {
     if (r->damage == NULL)
         return;
+    assert(r->rs->stats.damaged > 0 && (r->damage->step == DAMAGE_WAITING || r->rs->healing > 0));
     r->rs->healing -= r->damage->step != DAMAGE_WAITING;
     r->rs->stats.damaged--;
     list_remove(&r->damage->node);
@@ -260,6 +263,7 @@ static void promote(struct region *r, raft_id learner)
 static void accept_loss(struct region *r)
 {
     struct storage_range keys = region_meta_keys(&r->meta);
+    assert(r->role == RAFT_LEADER && r->damage->is_last_resort && r->rs->config.accept_loss);
     if (r->led_term == 0 || r->damage->loss == STORAGE_LACKS_SYSTEM ||
         r->rs->ticks < r->damage->bettered_until)
         return;
@@ -302,6 +306,8 @@ static void lead(struct region *r)
 static void send_member(struct region *r, raft_id to, uint64_t says, raft_index commit)
 {
     uint64_t keeps = storage_has_kept_files(r->rs->store) ? REGION_KEEPS_FILES : 0;
+    assert((says == SAYS_WHOLE) == (r->damage == NULL));
+    assert(says != SAYS_WHOLE || (r->role == RAFT_LEADER && commit <= r->applied));
     region_send(r, &(struct raft_msg){ .type = REGION_MSG_MEMBER,
                                        .from = r->peer,
                                        .to = to,
@@ -315,6 +321,7 @@ static void send_member(struct region *r, raft_id to, uint64_t says, raft_index 
 
 static void give_up(struct region *r)
 {
+    assert(r->damage->step != DAMAGE_WAITING && r->rs->healing > 0);
     r->damage->step = DAMAGE_WAITING;
     r->rs->healing--;
     region_apply_continue(r);
@@ -343,6 +350,7 @@ static void follow(struct region *r)
     /* one that takes over from a last resort does not wait again */
     d->followed_at = now < d->invited_until ? now - elections(r, AWAITS_MEMBER) : now;
     d->is_last_resort = region_is_alone(r);
+    assert(d->step == DAMAGE_WAITING || (r->applied <= d->paused_at && d->term == r->hs.term));
     if (r->lead == RAFT_NONE)
         return;
     if (d->step == DAMAGE_PAUSED)
@@ -369,6 +377,7 @@ static void leader_is_whole(struct region *r, raft_index applied, bool is_beside
     }
     if (d->step == DAMAGE_PAUSED && applied > d->paused_at) {
         env_mark(rs->env, ENV_MARK_HEALING_BEGUN);
+        assert(r->applied <= d->paused_at); /* so the snapshot is later than all its rows */
         d->step = DAMAGE_FETCHING;
         d->is_beside_log = is_beside_log;
         d->until = rs->ticks + elections(r, PATIENCE);
@@ -487,6 +496,7 @@ static void offer_logs(struct region_store *rs)
 void region_damage_tick(struct region_store *rs)
 {
     uint64_t damaged = rs->stats.damaged;
+    assert(rs->healing <= damaged && (damaged == 0) == list_empty(&rs->damaged));
     list_for_each_safe(node, &rs->damaged) {
         struct region_damage *d = container_of(node, struct region_damage, node);
         struct region *r = d->region;

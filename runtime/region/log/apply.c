@@ -14,6 +14,7 @@
  *    queue at a time, and its backlog does not hold up the writes of the regions that this store leads. */
 #include "region_int.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/container.h"
@@ -85,6 +86,7 @@ static void task_recycle(struct region_store *rs, struct region_apply_task *t)
 /* Ends a task that will not be applied. */
 static void task_release(struct region_store *rs, struct region_apply_task *t)
 {
+    assert(t->region->apply.tasks > 0 && t->region->apply.queued_bytes >= t->bytes);
     t->region->apply.tasks--;
     t->region->apply.queued_bytes -= t->bytes;
     task_recycle(rs, t);
@@ -152,6 +154,7 @@ static uint32_t ready_entries(struct region_apply_task *t)
  * Raft (`is_last`, `done`) moves to the new task. */
 static struct region_apply_task *task_cut(struct region_apply_task *t, uint32_t n)
 {
+    assert(n > 0 && n < t->count && t->missing == 0);
     struct region_apply_task *later = task_new(t->region, t->count - n);
     memcpy(later->entries, t->entries + n, later->count * sizeof(void *));
     later->lo = t->lo + n;
@@ -180,6 +183,8 @@ static bool task_fill(struct region_apply_task *t)
 
 void region_apply_add(struct region *r, struct raft_range range, const struct raft_msg *done)
 {
+    assert(r->applied < range.lo && range.lo < range.hi && range.hi - 1 <= r->hs.commit);
+    assert(done->first == range.lo && done->nents == range.hi - range.lo);
     struct region_apply_task *t = task_new(r, (uint32_t)(range.hi - range.lo));
     t->lo = range.lo;
     t->done = *done;
@@ -242,12 +247,21 @@ static err_t add_entry(struct region_apply_batch *batch, struct region *r,
     return rc;
 }
 
+static bool is_in_log(const struct region *r, const struct raft_ent *ent)
+{
+    raft_term term;
+    return raft_term_of(r->raft, ent->index, &term) && term == ent->term;
+}
+
 /* Adds the entries of a task to the engine batch. */
 static err_t add_task(struct region_apply_batch *batch, struct region_apply_task *t)
 {
     err_t rc = ERR_OK;
+    assert(t->lo > t->region->applied && t->lo + t->count - 1 <= region_apply_limit(t->region));
+    assert(!t->admin || t->count == 1);
     for (uint32_t i = 0; i < t->count && rc == ERR_OK; i++) {
         struct raft_ent ent = region_entry_ent(t->entries[i]);
+        assert(ent.index == t->lo + i && is_in_log(t->region, &ent));
         uint32_t slot;
         rc = t->admin ? region_admin_prepare(t->region, &ent, &slot)
                       : add_entry(batch, t->region, &ent, &slot);
@@ -306,6 +320,7 @@ static void task_applied(struct region_store *rs, struct region_apply_task *t)
         return; /* region_retire() has already ended the region's requests */
     for (uint32_t i = 0; i < t->count; i++) {
         const struct region_entry *entry = t->entries[i];
+        assert(entry->index == r->applied + 1 && entry->index <= r->hs.commit);
         rs->stats.applied += entry->index - r->applied;
         r->applied = entry->index;
         uint64_t hlc = storage_apply_hlc(rs->applier.batch.apply, t->slot + i);
@@ -364,6 +379,7 @@ static void batch_applied(struct region_apply_batch *batch)
     region_prefetch_end(&ahead);
     list_for_each(node, &tasks) {
         struct region_apply_task *t = container_of(node, struct region_apply_task, node);
+        assert(t->region->apply.tasks > 0 && t->region->apply.queued_bytes >= t->bytes);
         t->region->apply.queued_bytes -= t->bytes;
         if (batch->rc == ERR_OK)
             task_applied(rs, t);
@@ -436,6 +452,7 @@ bool region_apply_pump(struct region_store *rs)
     if (rs->applier.running || rs->stats.store_failed ||
         (list_empty(&rs->applier.tasks) && !rs->kept_sizes.is_due))
         return false;
+    assert(list_empty(&batch->tasks) && batch->admin.kind == REGION_ADMIN_NONE);
     rs->applier.running = true;
     batch->error = (struct err){ 0 };
     batch->rc = fill_batch(rs, batch);

@@ -62,6 +62,12 @@ static void append_enqueue(struct region_log_append *a)
 /* Sends a reply to its receiver, which may be the region's own Raft group. */
 static void deliver(struct region *r, const struct raft_msg *m)
 {
+    const struct raft_hs *saved = &r->log.saved;
+    /* A granted pre-vote names a term that has not begun. Any other reply relies on the logged term and vote. */
+    assert(m->type == RAFT_MSG_PREVOTE_RESP || m->term <= saved->term);
+    assert(m->type != RAFT_MSG_VOTE || m->term < saved->term || saved->vote == r->peer);
+    assert(m->type != RAFT_MSG_VOTE_RESP || m->reject || m->term < saved->term ||
+           saved->vote == m->to);
     if (m->to == r->peer) {
         (void)!raft_step(r->raft, m);
         region_schedule(r);
@@ -114,6 +120,7 @@ void region_log_add(struct region *r, const struct raft_msg *m)
     for (; a->count < m->nents; a->count++) {
         struct region_entry *entry = region_entries_get(&r->log.entries, m->first + a->count);
         assert(entry != NULL); /* entries stay in memory until they are durable */
+        assert(entry->index == m->first + a->count && entry->index > r->applied);
         a->entries[a->count] = region_entry_ref(entry);
         r->rs->log_writer.unwritten += entry->len;
     }
@@ -191,6 +198,7 @@ static bool add_append(struct region_log_batch *b, struct region_log_append *a)
     struct raft_hs hs = a->hs;
     if (n > 0 && hs.commit > ents[n - 1].index)
         hs.commit = ents[n - 1].index;
+    assert(n == 0 || (ents[0].term <= ents[n - 1].term && ents[n - 1].term <= hs.term));
     err_t rc = storage_records_append(b->records, a->region->meta.id, hs, ents, n);
     assert(rc == ERR_OK); /* the sizes were checked above */
     (void)rc;
@@ -250,7 +258,7 @@ static void batch_reset(struct region_log_batch *b)
 /* Called when an append of the region is durable, with the commit index `commit`. */
 static void append_done(struct region *r, raft_index commit)
 {
-    assert(r->log.writing > 0);
+    assert(r->log.writing > r->log.queued && commit <= r->hs.commit);
     r->log.writing--;
     r->rs->log_writer.appends_durable++;
     r->rs->log_writer.unwritten -= APPEND_MEMORY;
@@ -264,6 +272,7 @@ static void append_done(struct region *r, raft_index commit)
 /* Called when the batch is durable: sends its replies. */
 static void batch_done(struct region_log_batch *b)
 {
+    assert(!b->rs->log_writer.syncing && !b->rs->stats.store_failed);
     if (b->stamp_bound != 0)
         b->rs->clock.durable_bound = b->stamp_bound;
     struct region_prefetch ahead = { 0 };

@@ -9,6 +9,8 @@
  * room that this store needs for its compactions. */
 #include "region_int.h"
 
+#include <assert.h>
+
 #include "base/container.h"
 #include "base/duration.h"
 #include "storage/disk_account.h"
@@ -134,6 +136,8 @@ static void release_entries(struct region *r, bool prefers_snapshot)
     if (release_to == 0 || !raft_term_of(r->raft, release_to, &term) ||
         raft_compacted(r->raft, release_to) != ERR_OK)
         return;
+    assert(r->log.released <= release_to && release_to <= r->applied);
+    assert(release_to <= snapshot_index && (!keeps_all || release_to <= r->log.replicated));
     storage_release(rs->store, r->meta.id, release_to, term);
     r->log.released = release_to;
 }

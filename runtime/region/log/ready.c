@@ -22,6 +22,7 @@ static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
     struct region *r = ctx;
     if (region_entries_get(&r->log.entries, ents[0].index) != NULL)
         env_mark(r->rs->env, ENV_MARK_LOG_TRUNCATED);
+    assert(ents[0].index > r->hs.commit); /* no committed entry is replaced */
     region_split_commit_truncate(r, ents[0].index);
     for (uint32_t i = 0; i < n; i++) {
         struct region_entry *entry;
@@ -144,6 +145,8 @@ static void handle_ready(struct region *r, const struct raft_ready *rd)
         return;
     if (rd->soft_changed)
         role_changed(r, rd);
+    assert(rd->hs.term >= r->hs.term && rd->hs.commit >= r->hs.commit);
+    assert(rd->hs.term > r->hs.term || r->hs.vote == RAFT_NONE || rd->hs.vote == r->hs.vote);
     r->rs->stats.committed += rd->hs.commit - r->hs.commit;
     if (rd->hs.term != r->hs.term)
         /* Stop waiting for a change from an older term. A new leader applies all entries of older terms before it

@@ -298,6 +298,7 @@ static void encode_entry(const struct region *r, const struct region_proposal *p
     err_t rc = storage_entry_begin(&bytes, hlc, r->meta.version);
     list_for_each(node, &p->writes) {
         struct region_write *w = container_of(node, struct region_write, node);
+        assert(w->version == r->meta.version); /* it was routed by the range in the entry */
         w->hlc = hlc;
         for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++) {
             size_t at = bytes.len;
@@ -362,6 +363,7 @@ static void propose_entry(struct region *r, uint64_t window, uint64_t now)
         proposal_end(r, p, ERR_RESOURCE_EXHAUSTED, "no memory for an entry: nothing was done");
         return;
     }
+    assert(r->meta.fence.by == 0);
     entry->type = RAFT_ENT_NORMAL;
     encode_entry(r, p, entry, count, hlc);
     struct raft_ent ent = region_entry_ent(entry);

@@ -17,6 +17,8 @@
  * behind would wait long, so it names the leader instead. */
 #include "region_int.h"
 
+#include <assert.h>
+
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"
@@ -131,6 +133,7 @@ static uint64_t stamp_of_rows(const struct region *r, const struct region_contex
 /* Ends a wait: calls its `done`, which continues the read or ends it with the error `rc`. */
 static void end_wait(struct region_wait *w, err_t rc)
 {
+    assert(rc != ERR_OK || w->index <= w->region->applied);
     count_waiting(w, -1);
     list_remove(&w->node);
     w->done(w, rc);
@@ -233,6 +236,7 @@ void region_read_confirmed(struct region *r, const struct raft_read *read)
         struct region_wait *w = container_of(r->reads.unconfirmed.next, struct region_wait, node);
         if (w->round == 0 || w->round > read->ctx)
             break;
+        assert(w->round > r->reads.round_base && w->index == 0);
         w->index = read->index;
         move_to_confirmed(r, w);
     }
@@ -315,6 +319,17 @@ static err_t check_range(const struct region *r, uint32_t ns, struct bytes key)
     if (region_stands_aside(r))
         return ERR_NOT_LEADER;
     return r->meta.fence.by != 0 ? ERR_WRITE_FENCED : ERR_OK;
+}
+
+/* Asserts what must hold at the moment when rows are read, whether the read has waited or not. */
+static void assert_readable(const struct region_wait *w, const struct region_context *c,
+                            uint32_t ns, struct bytes key)
+{
+    const struct region *r = w->region;
+    assert(w->index <= r->applied);
+    assert(r->retired == NULL && !region_stands_aside(r));
+    assert(region_meta_holds(&r->meta, ns, key));
+    assert(r->meta.fence.by == 0 || (c->at != 0 && c->at <= r->applied_hlc));
 }
 
 /* ---- Gets --------------------------------------------------------------------------------- */
@@ -404,6 +419,7 @@ static err_t lane_ended(struct region_wait *w, err_t rc, struct region_hint *hin
 {
     struct region *r = w->region;
     bool is_unchanged = r->retired == NULL && r->meta.version == w->version;
+    assert(r->reads.running > 0);
     count_waiting(w, -1);
     r->reads.running--;
     if (rc == ERR_SERVER_IS_BUSY)
@@ -443,6 +459,7 @@ static err_t get_from_memory(struct region_store *rs, struct region_read *q)
 /* Reads the value from memory, or in a READ lane if it is not there. */
 static void get_start(struct region_store *rs, struct region_read *q)
 {
+    assert_readable(&q->wait, &q->context, q->ns, q->key);
     q->applied_hlc = stamp_of_rows(q->wait.region, &q->context);
     err_t rc =
         env_rare(rs->env, ENV_MARK_VALUE_NOT_IN_MEMORY) ? ERR_UNAVAILABLE : get_from_memory(rs, q);
@@ -576,6 +593,8 @@ static void scan_done(struct env_job *job)
 static void scan_start(struct region_store *rs, struct region_scan *s)
 {
     struct region *r = s->wait.region;
+    uint8_t key[KEYS_LEN_MAX];
+    assert_readable(&s->wait, &s->context, s->args.ns, region_scan_key(&s->args, key));
     if (limit_to_region(r, s) != ERR_OK) {
         s->rc = err_set(&s->error, ERR_RESOURCE_EXHAUSTED, "no memory for a key");
         s->done(s);
@@ -648,6 +667,7 @@ void region_scan(struct region_store *rs, struct region_scan *s)
 
 static void barrier_end(struct region_barrier *b)
 {
+    assert(b->wait.index <= b->wait.region->applied && b->wait.region->retired == NULL);
     b->rc = ERR_OK;
     b->term = b->wait.region->hs.term;
     b->done(b);

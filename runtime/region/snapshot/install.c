@@ -227,6 +227,7 @@ static void write_done(struct env_job *job)
 
 static void start_writing(struct region_install *install)
 {
+    assert(install->range->state == REGION_INSTALLING && install->retiring == 0);
     install->stage = WRITING;
     install->rs->bulk_writes++;
     run_job(install, install->rs->lanes.bulk, region_install_write, write_done);
@@ -239,7 +240,11 @@ static void start_writing(struct region_install *install)
 static err_t write_records(struct region_install *install)
 {
     const struct region_snapshot_offer *o = &install->offer;
+    const struct region_log_state *log = &install->logged;
     uint8_t files[REGION_OFFER_RECORD_BYTES];
+    assert(log->base == o->index && log->base <= log->hs.commit && log->hs.commit <= log->last);
+    assert(log->hs.term > install->old_hs.term ||
+           (log->hs.term == install->old_hs.term && log->hs.vote == install->old_hs.vote));
     storage_records_reset(install->records);
     err_t rc = storage_records_snapshot(install->records, o->meta.id, o->index, o->term,
                                         /* keeps_log */ install->logged.nruns > 0,
@@ -375,6 +380,9 @@ static void add_replaced(struct region_install *install, struct region_meta *met
 static void replica_retired(struct region *r, void *user)
 {
     struct region_install *install = user;
+    assert(install->stage == RETIRING && install->retiring > 0);
+    assert(r->apply.tasks == 0 && r->reads.running == 0);
+    assert(r->apply.admin_batch <= r->rs->durable_batch); /* no start needs its log */
     if (r->meta.id == install->offer.meta.id)
         install->old_hs = r->hs;
     region_close(r);
@@ -411,6 +419,11 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
     while (at < rs->ranges.count && region_ranges_overlap(&rs->ranges.items[at]->keys, &keys)) {
         struct region *r = rs->ranges.items[at]->region;
         struct region_meta meta;
+        /* a snapshot replaces only older rows */
+        assert(r->meta.id == install->offer.meta.id
+                   ? r->applied < install->offer.index
+                   : r->meta.version < install->offer.meta.version);
+        assert(!region_admin_is_running(r));
         must(region_meta_copy(&r->meta, &meta));
         add_replaced(install, &meta);
         if (r->meta.id == install->offer.meta.id)

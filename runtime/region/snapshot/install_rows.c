@@ -4,8 +4,18 @@
  *                                         '--the file is damaged--> DELETE_OLD --> DONE */
 #include "install_int.h"
 
+#include <assert.h>
+
 #include "base/container.h"
 #include "storage/disk_account.h"
+
+static bool is_reserved(const struct region_install *install, const struct storage_range *keys)
+{
+    const struct storage_range *all = &install->range->keys;
+    return bytes_compare(all->start, keys->start) <= 0 &&
+           (all->end_unbounded ||
+            (!keys->end_unbounded && bytes_compare(keys->end, all->end) <= 0));
+}
 
 /* Deletes the rows of a replaced replica, then its meta. If the store stops in between, its next start finds the meta,
  * and deletes the rows again. */
@@ -13,6 +23,7 @@ static err_t clear_replaced(struct region_install *install, const struct region_
 {
     struct storage *store = install->rs->store;
     struct storage_range keys = region_meta_keys(m);
+    assert(is_reserved(install, &keys)); /* no other region has these rows */
     err_t rc = storage_delete_range(store, &keys, &install->error);
     struct storage_apply *apply = storage_apply_new(store);
     if (rc == ERR_OK)
@@ -68,6 +79,7 @@ static err_t write_meta(struct region_install *install)
 {
     struct storage *store = install->rs->store;
     const struct region_snapshot_offer *o = &install->offer;
+    assert(!install->damaged && install->cleared == install->replaced_count);
     /* the first region has the system's rows, which are also in memory */
     err_t rc = o->meta.start.len == 0 ? storage_reload(store, &install->error) : ERR_OK;
     if (rc != ERR_OK)

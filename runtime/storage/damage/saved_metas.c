@@ -9,6 +9,8 @@
  *    the log; all entries between them are ordinary ones.
  * 2. After a clean stop the copy is exact, so the rows of the engine are still of use. But the engine must show that
  *    it has the last batch: with a manifest that is cut off, its rows are older than these applied indexes. */
+#include <assert.h>
+
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/must.h"
@@ -156,6 +158,7 @@ err_t store_skip_lost_entries(struct storage *store, const struct storage_region
                               struct err *e)
 {
     struct storage_apply *apply = storage_apply_new(store);
+    assert(group->applied < group->base && group->snap == NULL && storage_has_holes(store));
     err_t rc = storage_apply_snapshot(apply, group->region, group->base, group->base_term,
                                       group->applied_hlc);
     if (rc == ERR_OK)

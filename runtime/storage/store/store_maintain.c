@@ -29,6 +29,25 @@ static err_t write_watermark(struct storage *store, struct err *e)
     return ERR_OK;
 }
 
+/* True if the oldest segment has a record that a start would need. */
+static bool oldest_is_needed(const struct wal_index *wal_index)
+{
+    const struct wal_index_segment *oldest = &wal_index->segments[0];
+    uint64_t number = oldest->segment;
+    for (size_t i = 0; i < oldest->count; i++) {
+        const struct wal_index_region *r = oldest->regions[i];
+        if (r->hs_segment == number || r->base_segment == number ||
+            (r->place_count > 0 && r->places[0].segment == number) ||
+            (r->snap != NULL && r->snap->segment == number) ||
+            (r->removed_peer != NULL && r->removed_peer->segment == number))
+            return true;
+    }
+    for (unsigned kind = 0; kind < WAL_LOCAL_KINDS; kind++)
+        if (kind != STORAGE_LOCAL_CLEAN && wal_index->locals[kind].segment == number)
+            return true;
+    return false;
+}
+
 /* Writes the live records of the oldest segment again (wal_index.h), then frees the segment. */
 static err_t free_oldest(struct storage *store, struct err *e)
 {
@@ -52,6 +71,7 @@ static err_t free_oldest(struct storage *store, struct err *e)
             return store_fail(store, err_set(e, rc, "no memory for the index of the log"), e);
     }
     assert(wal_oldest(store->wal) == store->wal_index.segments[0].segment);
+    assert(!oldest_is_needed(&store->wal_index));
     err_t rc = wal_free_oldest(store->wal, e);
     if (rc != ERR_OK)
         return wal_broken(store->wal) ? store_fail(store, rc, e) : rc;

@@ -146,6 +146,7 @@ static err_t add_runs(struct storage_records *records, struct pending_record *re
     record->append.run = records->run_count;
     for (uint32_t i = 0; i < n; i++) {
         assert(ents[i].index == ents[0].index + i);
+        assert(i == 0 || ents[i].term >= ents[i - 1].term); /* or no start could replay the log */
         bool conf = ents[i].type == RAFT_ENT_CONF;
         struct raft_run *before = i > 0 ? &records->runs[records->run_count - 1] : NULL;
         if (before != NULL && before->term == ents[i].term && before->conf == conf) {
@@ -261,6 +262,7 @@ err_t store_write_batch(struct storage *store, struct wal_batch *batch, struct e
     err_t rc = wal_write(store->wal, batch, &number, e);
     if (rc != ERR_OK)
         return wal_broken(store->wal) ? store_fail(store, rc, e) : rc;
+    assert(number == atomic_load(&store->synced) + 1);
     atomic_store(&store->synced, number);
     atomic_fetch_add_explicit(&store->batches, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&store->syncs, 1, memory_order_relaxed);

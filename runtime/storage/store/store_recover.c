@@ -14,6 +14,7 @@
  * or if the log lacks it (a new region without entries).
  *
  * The region layer applies the entries that the engine lacks, once they are committed. */
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -76,6 +77,9 @@ static err_t replay_append(struct recovery *recovery, const struct wal_place *pl
     const uint8_t *record_begin =
         record->append.entries.data - WAL_APPEND_HEADER - WAL_RECORD_HEADER;
     size_t bytes = WAL_RECORD_HEADER + WAL_APPEND_HEADER + record->append.entries.len;
+    assert(record_begin >= place->batch.data &&
+           record_begin + bytes <= place->batch.data + place->batch.len);
+    assert(rc != ERR_OK || rest.len == 0); /* wal_format_take_record() has checked the entries */
     struct wal_extent extent = { (uint32_t)place->offset +
                                      (uint32_t)(record_begin - place->batch.data),
                                  (uint32_t)bytes, crc32c(0, bytes_from(record_begin, bytes)) };
@@ -235,6 +239,7 @@ static err_t check_region(void *user, struct storage *store, uint64_t id, struct
     store_region_state(store, id, &view);
     const struct storage_region_state *group = &view.state;
     const struct wal_index_region *region = wal_index_region(&store->wal_index, id);
+    assert(group->base <= group->last);
     err_t rc = check_gap(region, e);
     /* The region's peer may have been removed from this store, and a new peer added later. The engine may then still
      * have the rows of the old peer, while the log belongs to the new one. So the two are not compared until the new
@@ -285,6 +290,7 @@ static err_t record_start(struct storage *store, const char *path, struct err *e
         if (rc == ERR_OK)
             rc = watermark_open(store->env, path, store->ident.incarnation, &store->watermark, e);
     }
+    assert(rc != ERR_OK || watermark_batch(store->watermark) <= wal_last_batch(store->wal));
     uint64_t id = env_random_u64(store->env) | 1; /* an id must not be 0 */
     return rc == ERR_OK ? watermark_add_start(store->watermark, id, wal_last_batch(store->wal), e)
                         : rc;
@@ -341,6 +347,9 @@ err_t store_recover(struct storage *store, struct err *e)
     free(watermark_path);
     if (rc != ERR_OK)
         return rc;
+    assert(watermark_batch(store->watermark) == wal_last_batch(store->wal));
+    assert(store->wal_index.segments[store->wal_index.count - 1].segment ==
+           wal_segment(store->wal));
     atomic_store(&store->segments, wal_segment(store->wal) - wal_oldest(store->wal) + 1);
     atomic_store(&store->synced, wal_last_batch(store->wal));
     store->starts = *watermark_starts(store->watermark);

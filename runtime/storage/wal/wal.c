@@ -279,6 +279,8 @@ err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, stru
     if (rc != ERR_OK)
         return err_set(e, rc,
                        rc == ERR_NOMEM ? "no memory for a log batch" : "a log batch is too large");
+    assert(wal->end >= WAL_BLOCK && wal->end % WAL_BLOCK == 0 &&
+           wal->end + bytes <= segment->bytes);
     rc = env_file_write(segment->file, wal->end, batch->iov, iov_count, e);
     if (err_is_shortage(rc) && (rc = check_partial_write(wal, segment, e)) == ERR_DISK_FULL)
         return rc;

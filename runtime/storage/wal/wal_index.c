@@ -245,6 +245,7 @@ static err_t add_entries(struct wal_index *wal_index, struct wal_index_region *r
                          const struct wal_index_entries *entries)
 {
     raft_index first = entries->first;
+    assert(entries->run_count > 0 && entries->runs[entries->run_count - 1].last == entries->count);
     if (!may_begin_with(wal_index, region, first))
         return ERR_DATA_LOSS;
     if (!terms_never_decrease(region, entries))

@@ -1,6 +1,7 @@
 /* Reads and writes the two blocks of the file WATERMARK (watermark.h has the format). */
 #include "watermark.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/codec.h"
@@ -129,6 +130,7 @@ const struct storage_starts *watermark_starts(const struct watermark *mark)
 /* Writes and syncs `next` in the older of the two blocks, so that the newer one stays valid if this fails. */
 static err_t write_next(struct watermark *mark, struct watermark next, struct err *e)
 {
+    assert(next.batch >= mark->batch);
     next.sequence++;
     err_t rc = write_block(mark->file, &next, e);
     if (rc == ERR_OK)
