@@ -697,6 +697,24 @@ TEST(a_follower_that_lacks_an_entry_does_not_sleep)
     raft_close(r);
 }
 
+TEST(a_silent_member_that_answers_late_wakes_its_leader)
+{
+    struct raft *r = leader(RAFT_CHECK_QUORUM, "12");
+    struct raft_msg response = {
+        .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 3
+    };
+    step(r, response);
+    handle_readys(r);
+    CHECK_EQ(raft_sleep(r), ERR_OK);
+    response.type = RAFT_MSG_HEARTBEAT_RESP;
+    step(r, response);
+    CHECK(raft_asleep(r)); /* member 2 has all entries */
+    response.from = 3;
+    step(r, response);
+    CHECK(!raft_asleep(r));
+    raft_close(r);
+}
+
 /* `heard` becomes false when no message has come between two checks of the quorum. `active` becomes false at every
  * check, so it cannot show whether a member is alive. */
 TEST(a_member_is_alive_until_a_whole_check_interval_without_messages)

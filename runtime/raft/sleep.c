@@ -11,7 +11,8 @@
  * (interrupts_sleep() has the exceptions). A sleeping leader has no lease, so reads are safe even if another leader was
  * elected meanwhile.
  *
- * A majority may sleep without members that are silent. The driver wakes the leader when such a member is back. */
+ * A majority may sleep without members that are silent. The driver wakes the leader when such a member is back, and so
+ * does a late response of that member. */
 #include "raft_int.h"
 
 /* True if the member is active, has all entries, and was sent a commit index that covers them. */
@@ -89,14 +90,20 @@ void raft_sleep_handle_message(struct raft *r, const struct raft_msg *m)
             r, (struct raft_msg){ .type = RAFT_MSG_HEARTBEAT_RESP, .to = m->from, .reject = true });
 }
 
+static bool has_acked_all(const struct raft *r, raft_id id)
+{
+    int place = conf_find(&r->conf, id);
+    return place >= 0 && r->peers[place].match == raft_log_last(&r->log);
+}
+
 /* True if the message wakes this member. These do not: responses of storage threads, late responses to a sleeping
- * leader, and a repeated SLEEP. */
+ * leader from a member that has acknowledged all entries, and a repeated SLEEP. */
 static bool interrupts_sleep(const struct raft *r, const struct raft_msg *m)
 {
     if (m->type >= RAFT_MSG_STORE_APPEND) /* the types of the storage threads come last */
         return false;
     if (r->role == RAFT_LEADER)
-        return m->term != r->term || m->reject ||
+        return m->term != r->term || m->reject || !has_acked_all(r, m->from) ||
                (m->type != RAFT_MSG_HEARTBEAT_RESP && m->type != RAFT_MSG_APP_RESP);
     return m->type != RAFT_MSG_SLEEP || m->term != r->term;
 }
