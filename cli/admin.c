@@ -34,6 +34,11 @@ bool admin_failed_with(const struct flotilla_error *error, int code)
             error->message[len] == ':');
 }
 
+bool admin_lacks_verb(const struct flotilla_error *error)
+{
+    return bytes_starts_with(BYTES(error->message), BYTES("there is no verb '"));
+}
+
 bool admin_is_temporary(struct flotilla_error *error)
 {
     static const int codes[] = { FLOTILLA_UNAVAILABLE, FLOTILLA_SERVER_IS_BUSY, FLOTILLA_NOT_LEADER,

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin.h"
 #include "base/must.h"
 #include "base/value.h"
 #include "cli.h"
@@ -19,7 +20,7 @@
 static bool is_verb_missing(const struct cli *cli, const struct flotilla_error *error)
 {
     return cli->command != NULL && strcmp(cli->command->name, "admin") != 0 &&
-           strncmp(error->message, "there is no verb '", strlen("there is no verb '")) == 0;
+           admin_lacks_verb(error);
 }
 
 int cli_error(struct cli *cli, const struct flotilla_error *error)

@@ -155,9 +155,15 @@ describe('admin', function()
   end)
 
   it('suggests force only if that helps', function()
-    local function move(why) admin.call('region.move', { id = 2, to = 1 }, { call = function() error(why, 0) end }) end
-    assert.error_matches(function() move 'rule eu forbids a voter on store 1' end, 'store 1; --force', 1, true)
-    assert.has_error(function() move 'there is no store 1' end, 'there is no store 1')
+    local refusal = 'FAILED_PRECONDITION: rule eu forbids a voter on store 1'
+    local function move(forced)
+      admin.call('region.move', { id = 2, to = 1 }, { call = function(name, given)
+        return name == 'region.try' and given.force and forced or error(refusal, 0)
+      end })
+    end
+    assert.error_matches(function() move { accepted = true, region = 2, overrides = 'rule eu' } end, 'store 1; --force', 1, true)
+    assert.has_error(function() move { accepted = false, code = 'FAILED_PRECONDITION', why = 'store 1 is down' } end, refusal)
+    assert.has_error(function() move { accepted = true, region = 2 } end, refusal)
   end)
 
   it('gathers regions from the pages of a node', function()

@@ -35,8 +35,7 @@ static int run_with_retries(const struct cli *cli, const char *verb, const char 
 
 static bool is_unknown(const struct flotilla_error *error)
 {
-    return bytes_starts_with(BYTES(error->message), BYTES("there is no verb")) ||
-           bytes_starts_with(BYTES(error->message), BYTES("UNIMPLEMENTED"));
+    return admin_lacks_verb(error) || admin_failed_with(error, FLOTILLA_UNIMPLEMENTED);
 }
 
 /* Runs an admin command, and appends its result to `ret`. `older`, unless NULL, is the command for a node that does not

@@ -157,12 +157,7 @@ has lost a label for which a hard rule forbids it.
     doc = 'What must happen until new rows reach only the stores that the rules allow.',
     args = { { name = 'namespace', type = 'integer', default = 1, doc = 'the id of a namespace that was just created' },
       { name = 'problems', type = 'boolean', doc = 'also list the rules that cannot hold' } },
-    run = function(arguments, host)
-      local ok, answer = pcall(host.call, 'policy.rules')
-      if ok then return pending(answer, arguments.namespace, arguments.problems) end
-      if not tostring(answer):find('no command of that name', 1, true) then error(answer, 0) end
-      return { regions = 0 } -- the PD leader is too old for rules
-    end,
+    run = function(arguments, host) return pending(host.call 'policy.rules', arguments.namespace, arguments.problems) end,
   },
   {
     name = 'plan.last', doc = 'The newest decision, of the policies or a user: proposals, notes.',

@@ -2,6 +2,7 @@
 
 local align = require 'lib.lazy' 'lib.align'
 local dry_run = require 'lib.dry_run'
+local error_codes = require 'lib.error_codes'
 local readable_key = require 'lib.readable_key'
 local region_pages = require 'lib.region_pages'
 
@@ -35,12 +36,14 @@ end
 ---@param kind string  of the proposal, for a dry run
 ---@return fun(arguments: table, host: kv.Host): any
 local function ask_forcible(name, kind)
-  local run = dry_run.either(name, dry_run.proposal(kind))
+  local check = dry_run.proposal(kind)
+  local run = dry_run.either(name, check)
   return function(arguments, host)
-    local ok, result = pcall(run, arguments, host)
+    local ok, result, code = error_codes.try(run, arguments, host)
     if ok then return result end
-    if type(result) == 'string' and (result:find 'rule .* forbids ' or result:find 'is set to leaders=false') then
-      result = result .. '; --force (force=true) overrides that until `region release`'
+    if code == 'FAILED_PRECONDITION' and not arguments.force then
+      local is_accepted, forced = pcall(check, setmetatable({ force = true }, { __index = arguments }), host)
+      if is_accepted and forced.overrides then result = result .. '; --force (force=true) overrides that until `region release`' end
     end
     error(result, 0)
   end

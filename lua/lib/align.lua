@@ -9,6 +9,7 @@
 -- for a merge that would be refused, and a merge that was interrupted continues from wherever the regions are.
 
 local dry_run = require 'lib.dry_run'
+local error_codes = require 'lib.error_codes'
 
 local align = {}
 
@@ -17,10 +18,6 @@ local REPEATS_MAX = 5 -- of one step
 
 -- Errors after which the next attempt may succeed.
 local PASSING = { SERVER_IS_BUSY = true, UNAVAILABLE = true, UNDETERMINED = true, NOT_LEADER = true, EPOCH_NOT_MATCH = true }
-
----@param why any  an error of a request
----@return string? code
-local function code_of(why) return tostring(why):match '(%u[%u_]+): ' end
 
 --- Returns the stores on which a region has this role, and `other` has not.
 ---@param role string
@@ -103,8 +100,8 @@ local function plan(host, left, right)
   for _, store in ipairs(stores_of('learner', left)) do merged = after(merged, { from = store }) end
   local merge = first_accepted(host, { { kind = 'merge', region = merged, right = right.id } })
   if left.bytes < right.bytes then small, large = left, right end
-  local ok, steps = pcall(steps_towards, host, small, large)
-  if not ok and PASSING[code_of(steps)] then error(steps, 0) end
+  local ok, steps, code = error_codes.try(steps_towards, host, small, large)
+  if not ok and PASSING[code] then error(steps, 0) end
   if not ok then steps = steps_towards(host, large, small) end
   steps[#steps + 1] = merge
   return steps
@@ -140,9 +137,9 @@ end
 ---@param host kv.Host
 ---@return table
 function align.merge_aligned(arguments, host)
-  local ok, result = pcall(host.call, 'region.merge', arguments)
+  local ok, result, code = error_codes.try(host.call, 'region.merge', arguments)
   if ok then return result end
-  if code_of(result) == 'FAILED_PRECONDITION' and pcall(align.check, arguments, host) then
+  if code == 'FAILED_PRECONDITION' and pcall(align.check, arguments, host) then
     result = ('%s; `flotilla region merge %s` aligns and merges them'):format(result, tostring(arguments.id))
   end
   error(result, 0)
@@ -194,8 +191,10 @@ end
 function align.step(arguments, host)
   local state = { boundary = arguments.boundary }
   local ok, why = pcall(advance, host, arguments, state)
-  if not ok and not PASSING[code_of(why)] then error(why, 0) end
-  state.obstacle = not ok and tostring(why):match '%u[%u_]+: (.*)' or nil
+  if ok then return state end
+  local code, reason = error_codes.read(why)
+  if not PASSING[code] then error(why, 0) end
+  state.obstacle = reason
   return state
 end
 

@@ -3,6 +3,7 @@
 -- Lists and cancels the timers and jobs of an app. A namespace may have millions of timers, so each function does one page.
 
 local db = require 'lib.db'
+local error_codes = require 'lib.error_codes'
 
 local app_timers = {}
 
@@ -86,9 +87,9 @@ end
 ---@return integer
 local function cancel_some(call_cancel, keys, first, last)
   if last - first < CANCEL_KEYS then
-    local is_done, result = pcall(call_cancel, { unpack(keys, first, last) })
+    local is_done, result, code = error_codes.try(call_cancel, { unpack(keys, first, last) })
     if is_done then return result end
-    if first == last or not tostring(result):find 'CALL_OVER_BUDGET' and not tostring(result):find 'TOO_LARGE' then error(result, 0) end
+    if first == last or code ~= 'CALL_OVER_BUDGET' and code ~= 'TOO_LARGE' then error(result, 0) end
   end
   local middle = math.floor((first + last) / 2)
   return cancel_some(call_cancel, keys, first, middle) + cancel_some(call_cancel, keys, middle + 1, last)

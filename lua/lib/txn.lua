@@ -1,6 +1,8 @@
 -- Transactions in the console, with the methods of those in the LuaJIT binding. Reads leave checks, and writes wait for
 -- the one txn.commit of an attempt.
 
+local error_codes = require 'lib.error_codes'
+
 local txn = {}
 
 -- The kinds of proto/txnpb.proto.
@@ -269,9 +271,9 @@ function txn.run(call, body)
       results = { false, 'the reason in `return nil, reason` is nil, which aborts nothing: give one, or return a single nil' }
     end
     if not results[1] or (not results[2] and results[3] ~= nil) then tx.conditions, tx.writes = {}, {} end
-    local ok, committed = pcall(commit, tx)
+    local ok, committed, code = error_codes.try(commit, tx)
     if not ok then
-      if not tostring(committed):find '^CONFLICT' then error(committed, 0) end
+      if code ~= 'CONFLICT' then error(committed, 0) end
       tx.conditions, tx.writes, results = {}, {}, { false, committed }
       committed = commit(tx)
     end

@@ -3,16 +3,18 @@
 -- The `host` that a verb gets. The node gives it call() and sleep(); verb() and wait() are built on those, so every request
 -- still has the rights and the name of the first caller.
 
+local error_codes = require 'lib.error_codes'
+
 local DEPTH_MAX = 16 -- verbs that call verbs
 local PAUSE_MIN_MS, PAUSE_MAX_MS = 50, 1000 -- between two tries of a condition
 
---- Returns `node` with the functions verb(), sleep() and wait().
+--- Returns `node` with the functions verb(), try(), sleep() and wait().
 ---@param node table  has call(), and perhaps sleep()
 ---@param run_verb fun(name: string, arguments: table?, host: kv.Host): any
 ---@return kv.Host
 return function(node, run_verb)
   if node.verb then return node end
-  local host, depth = setmetatable({ call = node.call }, { __index = node }), 0
+  local host, depth = setmetatable({ call = node.call, try = error_codes.try }, { __index = node }), 0
 
   ---@param ms number
   ---@param what string  for the error

@@ -2,7 +2,7 @@
 -- Type annotations for the commands of `flotilla` that are made from shipped verbs. A node does not load this file.
 
 ---@type kv.Host
-host = { call = function() end, verb = function() end, sleep = function() end, wait = function() end }
+host = { call = function() end, verb = function() end, try = pcall, sleep = function() end, wait = function() end }
 
 ---@class kv.Option
 ---@field name string the long name

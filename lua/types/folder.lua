@@ -9,6 +9,7 @@ function modules(folder) end
 ---@class kv.Host
 ---@field call fun(name: string, arguments: table?): any sends a request to the node; raises an error if it fails
 ---@field verb fun(name: string, arguments: table?): any runs another verb, with the same rights
+---@field try fun(f: function, ...: any): boolean, any, any like pcall(); after a failure, the third result is the error's code
 ---@field sleep fun(ms: number)
 ---@field wait fun(what: string, condition: fun(): any): any repeats `condition` until it returns a true value, and returns that
 

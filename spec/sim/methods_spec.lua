@@ -10,6 +10,21 @@ describe('a simulated cluster', function()
   local c
   after_each(function() c:close() end)
 
+  it('gives a verb the code of an error', function()
+    local dir = os.tmpname()
+    finally(function() os.execute('rm -r ' .. dir) end)
+    assert(os.remove(dir) and lfs.mkdir(dir) and lfs.mkdir(dir .. '/verbs'))
+    local file = assert(io.open(dir .. '/verbs/mine.lua', 'w'))
+    file:write [[return { name = 'codes', doc = 'Fails twice.', run = function(_, host) return {
+      (select(3, host.try(host.verb, 'region.show', { id = 99 }))),
+      (select(3, host.try(function() host.call 'no.such' end))),
+    } end }]]
+    file:close()
+    c = sim.cluster { policies = dir }
+    c:settle()
+    assert.same({ 'REGION_NOT_FOUND', 'UNIMPLEMENTED' }, c:admin 'codes')
+  end)
+
   it('runs a folder with only own files, without its spec/, and its verbs', function()
     local dir = os.tmpname()
     finally(function() os.execute('rm -r ' .. dir) end)

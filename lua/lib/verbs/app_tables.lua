@@ -2,6 +2,8 @@
 --
 -- The verbs behind all commands for the tables of an app (cli/lua/app_tables.lua).
 
+local error_codes = require 'lib.error_codes'
+
 ---@type kv.Verb[]
 return {
   {
@@ -16,7 +18,8 @@ return {
       local procedure = (arguments.action == 'settle' or arguments.action == 'rebuild') and '.tables' or '.table_report'
       local db = require 'lib.db'(host, arguments.namespace)
       local is_done, result, refusal = pcall(db.call, db, procedure, arguments.action, unpack(arguments.values or {}))
-      if not is_done and arguments.action == 'settle' and tostring(result):find 'CALL_OVER_BUDGET' then return { is_over_budget = true } end
+      local is_over_budget = not is_done and error_codes.read(result) == 'CALL_OVER_BUDGET'
+      if is_over_budget and arguments.action == 'settle' then return { is_over_budget = true } end
       if not is_done then error(result, 0) end
       return { result = result, refusal = refusal and (refusal.reason or refusal.code) }
     end,

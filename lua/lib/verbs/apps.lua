@@ -2,6 +2,8 @@
 --
 -- Verbs that change the app of a namespace, and show its history. Their commands are in cli/lua/app_changes.lua.
 
+local error_codes = require 'lib.error_codes'
+
 local NAMESPACE = { name = 'namespace', type = 'string', required = true, doc = 'the namespace of the app' }
 local MESSAGE = { name = 'message', type = 'string', doc = 'why, for the history' }
 local FILES = { name = 'files', type = 'table', required = true, doc = 'a list of { name, text }' }
@@ -56,11 +58,10 @@ end
 ---@param host kv.Host
 ---@return kv.Revision
 local function revision(arguments, host)
-  local ok, result = pcall(host.call, 'app.revision', { namespace = arguments.namespace, revision = arguments.revision })
+  local ok, result, code = error_codes.try(host.call, 'app.revision', { namespace = arguments.namespace, revision = arguments.revision })
   if ok then return as_pushed(result) end
-  if arguments.may_be_new and tostring(result):find 'NOT_FOUND: there is no namespace' then
-    return { revision = 0, params = {}, is_new = true }
-  end
+  local lacks_namespace = code == 'NOT_FOUND' and not arguments.revision
+  if arguments.may_be_new and lacks_namespace then return { revision = 0, params = {}, is_new = true } end
   error(result, 0)
 end
 

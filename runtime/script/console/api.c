@@ -282,7 +282,7 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
     env_lock_leave(host->lock);
     if (!answered)
         return on_the_loop
-                   ? err_set(e, ERR_UNAVAILABLE,
+                   ? err_set(e, ERR_UNIMPLEMENTED,
                              "%s: the call is asynchronous, and this script cannot wait for it",
                              name)
                    : err_set(e, ERR_CANCELLED, "%s: cancelled while waiting for the node", name);
@@ -291,7 +291,7 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
         *ret = call->result;
         call->result = NULL;
     } else {
-        err_set(e, rc, "%s: %s", err_name(rc), call->error);
+        err_set(e, rc, "%s", call->error);
     }
     call_free(call);
     return rc;
@@ -327,7 +327,7 @@ static int l_call(lua_State *L)
     s->value = result;
     script_limit_charge(L, 0); /* raises an error if the script was ended during the call */
     if (rc != ERR_OK)
-        return luaL_error(L, "%s", e.msg);
+        return luaL_error(L, "%s: %s", err_name(rc), e.msg); /* see lua/lib/error_codes.lua */
     size_t needed = count_bytes(result);
     if (s->memory + needed > s->memory_max)
         lua_gc(L, LUA_GCCOLLECT, 0);
