@@ -46,7 +46,8 @@ void backup_format_stamp(uint64_t stamp, char out[BACKUP_TIME_MAX])
 
 int backup_error(struct cli *cli, const char *name, const struct err *e)
 {
-    if (e->code == ERR_UNAVAILABLE) /* that says nothing about the backup */
+    /* These errors say nothing about the backup. */
+    if (e->code == ERR_UNAVAILABLE || e->code == ERR_DEADLINE_EXCEEDED)
         return cli_fail(cli, CLI_FAILED, "%s: %s", name, e->msg);
     return e->code == ERR_CANCELLED          ? cli_fail(cli, CLI_INTERRUPTED, "interrupted")
            : e->code == ERR_INVALID_ARGUMENT ? cli_fail(cli, CLI_USAGE, "%s: %s", name, e->msg)

@@ -97,8 +97,10 @@ err_t changes_request(struct cli *cli, const char *name, const struct value *req
     }
     if (lasts(w.error.code))
         *code = cli_error(cli, &w.error);
-    return w.error.code == FLOTILLA_OK ? ERR_OK
-                                       : err_set(e, ERR_UNAVAILABLE, "%s", w.error.message);
+    if (w.error.code == FLOTILLA_OK)
+        return ERR_OK;
+    return err_set(e, w.error.code == FLOTILLA_NOT_FOUND ? ERR_NOT_FOUND : ERR_UNAVAILABLE, "%s",
+                   w.error.message);
 }
 
 /* ---- Sealed boxes ---- */

@@ -5,7 +5,7 @@
 #include "cli.h"
 
 /* Sends the request with this name, such as "ChangesPlan", and waits for its response. An error that may pass is
- * ERR_UNAVAILABLE. Any other is printed, and sets `*code`. */
+ * ERR_NOT_FOUND or ERR_UNAVAILABLE. Any other is printed, and sets `*code`. */
 MUST_USE err_t changes_request(struct cli *cli, const char *name, const struct value *request,
                                struct value *ret, int *code, struct err *e);
 

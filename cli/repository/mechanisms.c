@@ -459,7 +459,9 @@ int repository_mechanism(struct cli *cli, const struct value *in, struct value *
             rc = all[i].run(&c);
     for (size_t i = 0; i < arguments->count; i++)
         free(c.text[i]);
-    if (rc != ERR_OK)
+    if (rc != ERR_OK) {
         value_set_text(ret, "error", c.e.msg);
+        value_set_text(ret, "code", err_name(rc));
+    }
     return rc == ERR_CANCELLED ? cli_fail(cli, CLI_INTERRUPTED, "interrupted") : c.code;
 }

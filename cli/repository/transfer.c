@@ -74,7 +74,7 @@ static err_t wait_a_while(struct transfer *t, int fd, short events, int ms, stru
         return err_set(e, ERR_CANCELLED, "interrupted");
     return t->pace.idle_ms < watchdog_limit_ms()
                ? ERR_OK
-               : err_set(e, ERR_UNAVAILABLE,
+               : err_set(e, ERR_DEADLINE_EXCEEDED,
                          "S3 has made no progress for %" PRIu64
                          " s: check the server, or raise FLOTILLA_REPOSITORY_TIMEOUT",
                          watchdog_limit_ms() / 1000);

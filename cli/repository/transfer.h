@@ -1,6 +1,6 @@
 /* The files of a backup repository. A path that begins with ":s3:" is passed to the program rclone, which takes its
  * options and credentials from the environment. Any other path is local. A file appears whole or not at all. Ctrl-C
- * ends a wait with ERR_CANCELLED, and an rclone that makes no progress (watchdog.h) with ERR_UNAVAILABLE. */
+ * ends a wait with ERR_CANCELLED, and an rclone that makes no progress (watchdog.h) with ERR_DEADLINE_EXCEEDED. */
 #pragma once
 
 #include <signal.h>

@@ -68,7 +68,7 @@ local function new_host(p)
   function all.repository(call)
     p.catches_signals = true
     local result, problem = (p.mechanisms[call.name] or error('no model of ' .. call.name))(unpack(call.arguments, 1, 12))
-    return { result = not problem and result or nil, error = problem }
+    return { result = not problem and result or nil, error = problem, code = problem == storage.HUNG and 'DEADLINE_EXCEEDED' or nil }
   end
 
   function all.call(call)

@@ -13,6 +13,7 @@ local values = require 'backup.values'
 local storage = {}
 
 local ERRORS = { refused = '503', lost = 'unexpected EOF', late = 'connection reset', hung = 'S3 has made no progress' }
+storage.HUNG = ERRORS.hung
 
 ---@param name string
 ---@param is_s3 boolean

@@ -91,7 +91,7 @@ local function primitives(world, p)
   local m, all = mechanisms(world, p), {}
   function all.repository(call)
     local result, problem = m[call.name](unpack(call.arguments))
-    return { result = result, error = problem }
+    return { result = result, error = problem, code = problem == storage.HUNG and 'DEADLINE_EXCEEDED' or nil }
   end
   function all.fail(failure)
     p.said[#p.said + 1] = failure.text

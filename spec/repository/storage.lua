@@ -14,6 +14,7 @@ local storage = {}
 ---@field is_archived boolean?  it is listed, but cannot be read
 
 local ERRORS = { refused = 'rclone: 403', lost = 'rclone: unexpected EOF', hung = 'S3 has made no progress for 90 s' }
+storage.HUNG = ERRORS.hung
 
 ---@param path string
 ---@return string

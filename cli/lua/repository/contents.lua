@@ -46,11 +46,11 @@ function contents:read_manifests()
   local wanted = contents.manifest_files(self.files, is_new)
   for reading = 1, READINGS_MAX do
     if not wanted[1] then return end
-    local lines, problem = self.place:read(wanted)
+    local lines, problem, code = self.place:read(wanted)
     for name, backup in pairs(manifest.decode_all(lines, self.keys.seed)) do self.manifests[name] = backup end
     if not problem then return end
     for i, file in ipairs(contents.manifest_files(self.files, is_new)) do
-      if reading == READINGS_MAX or i == 1 and place.has_hung(problem) then -- rclone reads them in order
+      if reading == READINGS_MAX or i == 1 and place.has_hung(code) then -- rclone reads them in order
         self.unread[file.name:match '[^.]*'] = problem
       end
     end

@@ -8,7 +8,6 @@ local stamps = require 'repository.stamps'
 local feed = {}
 
 local WHOLE, LOST = 1, 3 -- ChangesPlanResponse.state
-local OUTDATED = 'does not have these changes' -- a restart outdates a plan; only the next plan tells whether changes are lost
 
 ---@class repository.SettingRow  a change of region 1
 ---@field stamp any
@@ -190,8 +189,9 @@ function feed.fetch(plan, bytes_max)
   local pages, setting_rows, bytes = {}, {}, 0
   for _, part in ipairs(plan.parts) do
     while part.position < part['end'] do
-      local page, problem = native.try('request', 'ChangesRead', part)
-      if problem and problem:find(OUTDATED) then return miss('late', 'store %s has restarted, or is at its limit', tostring(part.store)) end
+      local page, problem, code = native.try('request', 'ChangesRead', part)
+      -- a restart outdates a plan; only the next plan tells whether changes are lost
+      if code == 'NOT_FOUND' then return miss('late', 'store %s has restarted, or is at its limit', tostring(part.store)) end
       if problem then return miss('failed', 'store %s: %s', tostring(part.store), problem) end
       local divided = native.divide_changes(page.changes)
       for _, row in ipairs(divided.settings) do

@@ -117,11 +117,11 @@ end
 ---@param own string
 ---@param held repository.Lock
 local function release(place, own, held)
-  local files, problem = place:try_list()
+  local files, problem, code = place:try_list()
   for _, group in ipairs(lock.remains(files or {}, function(id) return id == held.id end, held.unfinished)) do
-    problem = problem or place:try_remove(group)
+    if not problem then problem, code = place:try_remove(group) end
   end
-  if problem and not place.has_hung(problem) and not (files or {})[own .. '.ended'] then place:try_put(own .. '.ended', '') end
+  if problem and not place.has_hung(code) and not (files or {})[own .. '.ended'] then place:try_put(own .. '.ended', '') end
 end
 
 --- Calls work(files, held) with the lock.

@@ -50,10 +50,11 @@ local native = { FAILED = 3 }
 ---@param name string
 ---@return any result
 ---@return string? problem
+---@return string? code  of the problem, such as 'NOT_FOUND'
 ---@return any partial  with a problem: the result so far
 function native.try(name, ...)
   local answer = cli.primitive('repository', { name = name, arguments = { ... } })
-  if answer.error then return nil, answer.error, answer.result end
+  if answer.error then return nil, answer.error, answer.code, answer.result end
   return answer.result
 end
 

@@ -48,25 +48,27 @@ function place:within(folder)
 end
 
 --- Returns true if a request has ended at the time limit of cli/repository/transfer.c.
----@param problem string?
+---@param code string?  of its problem
 ---@return boolean
-function place.has_hung(problem) return (problem or ''):find 'has made no progress' ~= nil end
+function place.has_hung(code) return code == 'DEADLINE_EXCEEDED' end
 
---- Returns the result and the problem of f(...). In S3, a call that fails at once is repeated.
+--- Returns the results of f(...). In S3, a call that fails at once is repeated.
 ---@param f function
 ---@return any result
 ---@return string? problem
+---@return string? code
 function place:persist(f, ...)
-  local result, problem
+  local result, problem, code
   for _ = 1, self.is_s3 and ATTEMPTS or 1 do
-    result, problem = f(...)
-    if not problem or place.has_hung(problem) then break end
+    result, problem, code = f(...)
+    if not problem or place.has_hung(code) then break end
   end
-  return result, problem
+  return result, problem, code
 end
 
 ---@return repository.Listing?
 ---@return string? problem
+---@return string? code
 function place:try_listing()
   if self.is_s3 then return self:persist(rclone.list, self.prefix) end
   local listing, problem = native.try('list_folder', self.prefix)
@@ -109,9 +111,10 @@ end
 
 ---@return repository.Files?
 ---@return string? problem
+---@return string? code
 function place:try_list()
-  local listing, problem = self:try_listing()
-  return listing and files_of(listing), problem
+  local listing, problem, code = self:try_listing()
+  return listing and files_of(listing), problem, code
 end
 
 ---@return repository.Files
@@ -137,12 +140,13 @@ end
 ---@param ... string  options for rclone
 ---@return string
 ---@return string? problem  some of them are left out, or are not whole
+---@return string? code
 function place:read(files, bytes_max, ...)
-  local names, texts, bytes, problem = {}, {}, 0, nil
+  local names, texts, bytes, problem, code = {}, {}, 0, nil, nil
   bytes_max = bytes_max or SMALL_BYTES
   for i, file in ipairs(files) do names[i], bytes = file.name, bytes + math.min(file.bytes, bytes_max) end
   if self.is_s3 then
-    texts[1], problem = rclone.run(self.prefix, names, 'cat', '--head=' .. bytes_max, ...)
+    texts[1], problem, code = rclone.run(self.prefix, names, 'cat', '--head=' .. bytes_max, ...)
   else
     for i, name in ipairs(names) do
       local text, its_problem = native.try('read_small', self.prefix .. name, math.min(files[i].bytes + 1, bytes_max))
@@ -150,7 +154,7 @@ function place:read(files, bytes_max, ...)
     end
   end
   local text = table.concat(texts)
-  return text, problem or #text ~= bytes and 'the storage has not returned what it lists' or nil
+  return text, problem or #text ~= bytes and 'the storage has not returned what it lists' or nil, code
 end
 
 --- The same for one file. In S3, that needs no listing of its folder, except to find an earlier version.
@@ -158,6 +162,7 @@ end
 ---@param bytes number
 ---@return string
 ---@return string? problem
+---@return string? code
 function place:read_one(name, bytes)
   local needs_listing = not self.is_s3 or native.get_variable 'RCLONE_S3_VERSION_AT'
   return self:read({ { name = name, bytes = bytes } }, bytes + 1, '--no-traverse=' .. tostring(not needs_listing))
@@ -174,9 +179,9 @@ end
 ---@param text string
 ---@return string? problem  then the file may or may not exist
 function place:try_put(name, text)
-  local _, problem = self:persist(native.try, 'put', self.prefix .. name, text)
+  local _, problem, code = self:persist(native.try, 'put', self.prefix .. name, text)
   -- If only an answer was lost, credentials that cannot overwrite refuse the repetition.
-  local file = problem and self.is_s3 and not place.has_hung(problem) and (self:try_list() or {})[name]
+  local file = problem and self.is_s3 and not place.has_hung(code) and (self:try_list() or {})[name]
   return not (file and file.bytes == #text) and problem or nil
 end
 
@@ -190,8 +195,9 @@ end
 --- Deletes files, in any order. Missing ones are allowed.
 ---@param names string[]
 ---@return string? problem  then any of them may be left
+---@return string? code
 function place:try_remove(names)
-  if self.is_s3 then return names[1] and select(2, self:persist(rclone.run, self.prefix, names, 'delete')) end
+  if self.is_s3 and names[1] then return select(2, self:persist(rclone.run, self.prefix, names, 'delete')) end
   for i, name in ipairs(names) do
     local _, problem = native.try('remove_file', self.prefix .. name, --[[ is_lazy ]] i < #names)
     if problem then return problem end

@@ -59,11 +59,12 @@ end
 ---@param command string
 ---@return string output  after a failure, what it has printed so far
 ---@return string? problem
+---@return string? code
 function rclone.run(prefix, names, command, ...)
   local arguments = { 'rclone', command, prefix, '--max-depth=1', '--low-level-retries=3', ... }
   if names[1] then arguments[#arguments + 1] = '--files-from-raw=-' end
-  local output, problem, partial = native.try('rclone', table.concat(names, '\n'), unpack(arguments))
-  return output or partial or '', problem
+  local output, problem, code, partial = native.try('rclone', table.concat(names, '\n'), unpack(arguments))
+  return output or partial or '', problem, code
 end
 
 --- Turns what `lsf` has printed into listings.
@@ -92,9 +93,10 @@ end
 ---@param prefix string
 ---@return repository.Listing?
 ---@return string? problem
+---@return string? code
 function rclone.list(prefix)
-  local output, problem = rclone.run(prefix, {}, 'lsf', '--files-only', '--format=tsp', '--use-server-modtime')
-  if problem then return nil, problem end
+  local output, problem, code = rclone.run(prefix, {}, 'lsf', '--files-only', '--format=tsp', '--use-server-modtime')
+  if problem then return nil, problem, code end
   local listings, malformed = parse_listings(output, '^(/?)(.+)')
   return listings and (listings[''] or ''), malformed
 end
@@ -104,11 +106,12 @@ end
 ---@param folders string[]
 ---@return table<string, repository.Listing>?
 ---@return string? problem
+---@return string? code
 function rclone.list_each(prefix, folders)
-  local output, problem = native.try('rclone', '/' .. table.concat(folders, '/*\n/') .. '/*', 'rclone', 'lsf', prefix, '-R',
+  local output, problem, code = native.try('rclone', '/' .. table.concat(folders, '/*\n/') .. '/*', 'rclone', 'lsf', prefix, '-R',
     '--max-depth=2', '--low-level-retries=3', '--files-only', '--format=tsp', '--use-server-modtime', '--fast-list=false',
     '--include-from=-')
-  if problem then return nil, problem end
+  if problem then return nil, problem, code end
   local listings, malformed = parse_listings(output, '^([^/]+)/(.+)')
   if not listings then return nil, malformed end
   for _, folder in ipairs(folders) do listings[folder] = listings[folder] or '' end
