@@ -190,6 +190,17 @@ echo "return { { name = 'namespace.list', doc = 'Fails.', run = function() error
 run 0 "$f" policy reload
 run 0 "$f" namespace drop spare --yes
 
+case_of 'the verbs with which a restore places its rows need nothing from that copy'
+run 0 "$f" admin namespace.waiting
+run 0 "$f" admin namespace.vacate name=default
+
+case_of 'a verb gets the code of an error, from the node or from the check before the request'
+echo "return { name = 'codes', doc = 'Fails twice.', run = function(_, host)
+  return select(3, host.try(host.call, 'no.such')) .. ' ' .. select(3, host.try(host.call, 'status', 5))
+end }" >"$own/verbs/codes.lua"
+run 0 "$f" policy reload
+run 0 "$f" admin codes && says 'UNIMPLEMENTED INVALID_ARGUMENT'
+
 case_of 'a node that describes its verbs badly'
 cat >"$own/admin.lua" <<'LUA'
 local function call(name, given, host)

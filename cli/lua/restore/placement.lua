@@ -246,13 +246,10 @@ local function find_covered(it, wanted, keys, rows)
   return of_records and 'the stored results of HTTP writes to its keys', of_records
 end
 
---- Returns false if the PD leader, or the verbs that a policy brings, are too old to remove a forbidden voter without a replacement.
----@param policy restore.Policy
+--- Returns false if the PD leader is too old to remove a forbidden voter without a replacement. The policy does not matter,
+--- because the verbs for that run on the shipped scripts.
 ---@return boolean
-local function may_vacate(policy)
-  local verbs = revisions.texts(policy --[[@as kv.Revision]])['admin/namespace.lua']
-  return cli.ask 'namespace.waiting' ~= nil and (not verbs or verbs:find('namespace.vacate', 1, true) ~= nil)
-end
+local function may_vacate() return cli.ask 'namespace.waiting' ~= nil end
 
 --- Returns why rows would reach a forbidden store; nil if none would.
 ---@param wanted restore.Namespace[]
@@ -264,7 +261,7 @@ function placement.find_leak(wanted, own, future, obeyed)
   local it, origins = capture(wanted), {}
   local actual, problem = tabulate(it, future, own, {})
   if not actual then return ('the placement rules cannot be checked (%s)'):format(problem) end
-  local short = short_keys(actual.saved, may_vacate(future) and 1 or ENOUGH)
+  local short = short_keys(actual.saved, may_vacate() and 1 or ENOUGH)
   for _, store in ipairs(short[1] and actual.saved.stores or {}) do
     local closed, rows = closed_to(actual.saved, store)
     local what, row = find_covered(it, wanted, common(common(closed, short), held_by(actual.regions, store)), rows)

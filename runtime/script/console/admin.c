@@ -114,8 +114,8 @@ static void verb_done(struct script_task *task)
     free(work);
 }
 
-/* Returns true for the verbs that save or replace a pushed policy, and for those of backups. They run on the shipped
- * scripts, so a policy cannot break them. */
+/* Returns true for the verbs that save or replace a pushed policy, and for those of backups and restores. They run on
+ * the shipped scripts, so a policy cannot break them. */
 static bool replaces_policy(struct bytes verb)
 {
     static const char *const verbs[] = { "policy.history",
@@ -126,6 +126,10 @@ static bool replaces_policy(struct bytes verb)
                                          "policy.set",
                                          "policy.unset",
                                          "policy.adopt",
+                                         "namespace.waiting",
+                                         "namespace.misplaced",
+                                         "namespace.vacate",
+                                         "namespace.admit",
                                          "app.export",
                                          "app.import",
                                          "app.import_pause",
