@@ -135,6 +135,13 @@ static struct bytes status_of(struct bytes message)
     return bytes_from("", 0);
 }
 
+static void fail_with_hello(struct ask_request *q, struct bytes response)
+{
+    const struct pb_field empty_as = pb_last(response, PB_HELLO_RESPONSE_EMPTY_AS);
+    q->ask->empty_as = empty_as.type == PB_FIXED64 ? empty_as.value : 0;
+    fail_with_status(q, status_of(response));
+}
+
 /* If `f` accepts the hello, sends the request. Any other frame ends the request: it is the response, or an error. */
 static void handle_frame(struct ask_request *q, const struct net_frame *f)
 {
@@ -147,7 +154,7 @@ static void handle_frame(struct ask_request *q, const struct net_frame *f)
              net_status_read(status_of(f->body), &s) == ERR_OK && s.code == ERR_OK)
         send_request(q, q->ask->method, REQUEST_ID, q->ask->body);
     else
-        fail_with_status(q, status_of(f->body));
+        fail_with_hello(q, f->body);
 }
 
 /* ---- Callbacks of the stream ---- */
@@ -232,6 +239,7 @@ void net_ask(struct env *env, struct net_ask *ask)
     if (q == NULL)
         abort(); /* the allocation is too small to fail in practice */
     ask->error = (struct err){ 0 };
+    ask->empty_as = 0;
     ask->net = q;
     q->ask = ask;
     q->env = env;

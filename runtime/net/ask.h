@@ -25,7 +25,8 @@ struct net_ask {
     void (*done)(struct net_ask *ask, err_t rc, struct bytes body);
 
     struct err error;
-    void *net; /* private to net_ask() */
+    uint64_t empty_as; /* with an error: that field of the hello response; 0: there is none */
+    void *net;         /* private to net_ask() */
 };
 /* Starts the request. */
 void net_ask(struct env *env, struct net_ask *ask);

@@ -19,6 +19,14 @@ static void echo(void *user, struct net_call *call)
 static const struct net_handler handler = { .method = METHOD, .name = "Echo", .handle = echo };
 static const uint8_t cluster[16] = { 7 };
 
+static uint64_t empty_as;
+
+static err_t refuse_if_empty(void *user, const struct env_peer *peer, uint64_t store, struct err *e)
+{
+    (void)user, (void)peer, (void)store;
+    return empty_as != 0 ? err_set(e, ERR_UNAVAILABLE, "not yet") : ERR_OK;
+}
+
 static struct net_server *serve(struct env *env)
 {
     struct err e = { 0 };
@@ -36,7 +44,9 @@ static struct net_server *serve(struct env *env)
                                    .handler_count = 1,
                                    .cluster_id = { cluster, 16 },
                                    .node_id = 1,
-                                   .identity = "test" };
+                                   .identity = "test",
+                                   .check_peer = refuse_if_empty,
+                                   .empty_as = &empty_as };
     CHECK_OK(net_server_open(env, NULL, &c, &server, &e), e);
     return server;
 }
@@ -70,6 +80,7 @@ static err_t ask(struct sim_world *world, const char *address, const char *expec
     sim_world_run_for(world, 20 * SECOND);
     CHECK_EQ(a.called, 1);
     CHECK_EQ(a.ask.timeout_ns, 5 * SECOND); /* the caller may use the struct again */
+    CHECK_EQ(a.ask.empty_as, empty_as);
     if (a.rc == ERR_OK)
         CHECK_STR(a.body, expected);
     else
@@ -106,6 +117,9 @@ TEST(ask_ends_once_with_any_peer)
     struct env_stream *stream = NULL;
     struct err e = { 0 };
     CHECK_EQ(ask(here, net_server_address(server), "hello?"), ERR_OK);
+    empty_as = UINT64_MAX - 1;
+    CHECK_EQ(ask(here, net_server_address(server), "not yet"), ERR_UNAVAILABLE);
+    empty_as = 0;
     CHECK_EQ(ask(here, "127.0.0.1:9999", "nobody answers"), ERR_UNAVAILABLE);
     CHECK_EQ(ask(here, "no address", "invalid address"), ERR_INVALID_ARGUMENT);
     /* a server that accepts the connection, and never answers */

@@ -162,8 +162,8 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
     struct net_server *s = c->server;
     const struct net_limits *l = &s->limits;
     struct buf body = { 0 };
-    /* 81 bytes are enough for the numbers, tags and lengths that are written below */
-    size_t size = 81 + s->cluster_id.len + s->identity.len;
+    /* 90 bytes are enough for the numbers, tags and lengths that are written below */
+    size_t size = 90 + s->cluster_id.len + s->identity.len;
     if (net_status_append(&body, rc, why, 0) != ERR_OK || buf_reserve(&body, size) == NULL) {
         buf_free(&body);
         net_conn_close(c);
@@ -182,6 +182,8 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
     pb_put_u64(&at, PB_HELLO_RESPONSE_VERSION, is_store ? s->version : 0);
     if (s->clock != NULL)
         pb_put_fixed64(&at, PB_HELLO_RESPONSE_HLC, s->clock(s->clock_user));
+    if (s->empty_as != NULL)
+        pb_put_fixed64(&at, PB_HELLO_RESPONSE_EMPTY_AS, *s->empty_as);
     body.len = (size_t)(at - body.data);
     struct net_frame f = { .kind = NET_FRAME_RESPONSE, .method = NET_HELLO, .request_id = id };
     net_out_frame_owned(c, &f, &body);

@@ -171,6 +171,7 @@ struct net_server {
     void *admit_user;
     err_t (*check_peer)(void *user, const struct env_peer *peer, uint64_t store, struct err *e);
     void *check_peer_user;
+    const uint64_t *empty_as;
     err_t (*authorize)(void *user, struct net_caller *caller, uint16_t method, struct bytes body,
                        char *why, size_t size);
     void *authorize_user;

@@ -130,6 +130,7 @@ struct net_server_config {
      * refuses the peer, with the text of `e`. NULL: everybody is accepted. */
     err_t (*check_peer)(void *user, const struct env_peer *peer, uint64_t store, struct err *e);
     void *check_peer_user;
+    const uint64_t *empty_as; /* for HelloResponse.empty_as; borrowed. NULL or 0: none is sent */
     /* Checks a request before its handler gets it. Any code but ERR_OK refuses it, with the text in `why`. NULL: all
      * requests are allowed. */
     err_t (*authorize)(void *user, struct net_caller *caller, uint16_t method, struct bytes body,

@@ -419,6 +419,7 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->admit_user = config->admit_user;
     s->check_peer = config->check_peer;
     s->check_peer_user = config->check_peer_user;
+    s->empty_as = config->empty_as;
     s->authorize = config->authorize;
     s->authorize_user = config->authorize_user;
     s->has_no_rights = config->has_no_rights;

@@ -23,7 +23,6 @@
 #define LOG_NS   (10 * SECOND)
 /* Before founding: longer than a store pauses between two attempts to connect (net/peers.h). */
 #define LISTEN_NS (4 * SECOND)
-enum { ANSWER_BYTES = 80 };
 
 struct node_empty {
     struct env *env;
@@ -43,10 +42,11 @@ struct node_empty {
     uint64_t next_log_at;
     uint64_t round_at, listened_at; /* the round has begun; LISTEN_NS are over */
     uint64_t caller;                /* a store that has connected; 0: none */
+    uint64_t empty_as;              /* of its hello responses; 0 after a store has connected */
 };
 
-/* A hash stands for the name and the list, because a refusal is cut at 200 bytes. */
-static const char *answer_of(const struct node_empty *n, const char *name, char ret[ANSWER_BYTES])
+/* Returns the `empty_as` of the node with this name, if it has the same list as this one. */
+static uint64_t hash_of(const struct node_empty *n, const char *name)
 {
     char address[CONFIG_ADDRESS_MAX];
     struct buf text = { 0 };
@@ -55,35 +55,34 @@ static const char *answer_of(const struct node_empty *n, const char *name, char 
         must_printf(&text, " %s", address);
     struct digest d = digest_of(buf_bytes(&text));
     buf_free(&text);
-    snprintf(ret, ANSWER_BYTES, "this node is empty (%016llx), and waits for its cluster",
-             (unsigned long long)load_u64(d.bytes));
-    return ret;
+    return load_u64(d.bytes);
 }
 
 static err_t refuse(void *user, const struct env_peer *peer, uint64_t store, struct err *e)
 {
     struct node_empty *n = user;
-    char answer[ANSWER_BYTES];
     (void)peer;
     n->caller = store != 0 ? store : n->caller;
+    n->empty_as = n->caller != 0 ? 0 : n->empty_as;
     if (n->caller != 0)
         return err_set(e, ERR_UNAVAILABLE,
                        "store %llu of an existing cluster has called that empty node",
                        (unsigned long long)n->caller);
-    return err_set(e, ERR_UNAVAILABLE, "%s", answer_of(n, config_founding_name(n->config), answer));
+    /* A founder of release 0.7 looks for these words. */
+    return err_set(e, ERR_UNAVAILABLE, "this node is empty (%016llx), and waits for its cluster",
+                   (unsigned long long)n->empty_as);
 }
 
 static void answered(struct net_ask *ask, err_t rc, struct bytes body)
 {
     struct node_empty *n = container_of(ask, struct node_empty, ask);
-    char expected[ANSWER_BYTES];
     (void)body;
     if (rc == ERR_OK) {
         n->decided(n->user, /* founds */ false);
         return;
     }
-    bool is_empty = strstr(ask->error.msg, answer_of(n, n->address, expected)) != NULL;
-    bool differs = !is_empty && strstr(ask->error.msg, "this node is empty") != NULL;
+    bool is_empty = ask->empty_as != 0 && ask->empty_as == hash_of(n, n->address);
+    bool differs = ask->empty_as != 0 && !is_empty;
     n->all_empty = n->all_empty && is_empty;
     if (n->logs)
         logger_info(n->log, "this node is empty, and waits for its cluster",
@@ -137,6 +136,7 @@ err_t node_empty_open(struct env *env, struct logger *log, const struct config *
     struct node_empty *n = must_calloc(1, sizeof *n);
     *n = (struct node_empty){ env, log, config, decided, user, .timer.fire = ask_next };
     n->listened_at = env_now(env) + LISTEN_NS;
+    n->empty_as = hash_of(n, config_founding_name(config));
     (void)config_founding_address(config, 0, n->founder);
     /* With a store id, the request asks only for the list of stores. */
     PB_ENCODE(&n->request, PB(JoinRequest, .store_id = 1));
@@ -152,7 +152,8 @@ err_t node_empty_open(struct env *env, struct logger *log, const struct config *
                                               .limits = limits,
                                               .identity = "flotilla/" FLOTILLA_VERSION,
                                               .check_peer = refuse,
-                                              .check_peer_user = n };
+                                              .check_peer_user = n,
+                                              .empty_as = &n->empty_as };
     /* without a log: it would warn of each refusal */
     err_t rc = net_server_open(env, /* log */ NULL, &server, &n->server, e);
     if (rc != ERR_OK) {

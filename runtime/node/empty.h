@@ -7,8 +7,9 @@
  *   round all the others say that they wait for it     --> found a cluster, with a random id
  *   else                                               --> ask again
  *
- * The answer names the node that gives it, because an outdated address may lead to another empty node. It also names
- * the whole list: a node with a longer one may be waiting for a store that has the data.
+ * The answer is the field HelloResponse.empty_as. It names the node that gives it, because an outdated address may lead
+ * to another empty node. It also names the whole list: a node with a longer one may be waiting for a store that has the
+ * data. A node of release 0.7 sends no such field, so it never counts as empty.
  *
  * The cluster may have grown beyond the list. Its other stores then call their old members, so the founder listens for
  * a while first. A node that a store has called founds nothing, and no longer says that it is empty. */

@@ -11,7 +11,7 @@ f=$flotilla cluster_dir=$tmp
 trap 'cluster_kill_all; rm -rf "$tmp"' EXIT
 trap 'exit 130' INT TERM
 
-port=$(free_ports 3) || die 'there are no free ports'
+port=$(free_ports 4) || die 'there are no free ports'
 list=127.0.0.1:$port,127.0.0.1:$((port + 1)),127.0.0.1:$((port + 2))
 export FLOTILLA_ENDPOINT=127.0.0.1:$port
 for i in 1 2 3; do
@@ -24,11 +24,23 @@ refuses_writes() {
     run 1 "$f" kv get k
 }
 
+start_empty() {
+    "$f" start --config "$tmp/$1.lua" >"$tmp/$1.log" 2>&1 &
+    cluster_pids[$1]=$!
+}
+
+case_of 'an empty node with a longer list may be waiting for another cluster'
+start_empty 2
+FLOTILLA_CLUSTER_JOIN=$list,127.0.0.1:$((port + 3)) start_empty 3
+until_says 'this node is empty' cat "$tmp/3.log"
+start_empty 1
+until_says 'its cluster.join differs' cat "$tmp/1.log"
+sleep 5 # a founder listens for 4 s
+run 1 test -e "$tmp/1/IDENT"
+cluster_kill_all
+
 case_of 'the others have said that they are empty, but have no replicas yet'
-for i in 2 3; do
-    "$f" start --config "$tmp/$i.lua" >"$tmp/$i.log" 2>&1 &
-    cluster_pids[i]=$!
-done
+for i in 2 3; do start_empty $i; done
 FLOTILLA_POLICY_INTERVAL_MS=0 cluster_start 1 || die 'the founder did not start'
 refuses_writes
 
