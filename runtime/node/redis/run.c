@@ -309,19 +309,6 @@ static bool defer_results(struct redis_conn *c, struct bytes results)
     return true;
 }
 
-/* Most reasons say too that nothing was done, so that is cut out of them. */
-static void give_up(struct redis_conn *c, struct bytes why)
-{
-    static const char said[] = ": nothing was done";
-    struct err e;
-    err_set(&e, ERR_UNAVAILABLE, "%.*s", (int)why.len, (const char *)why.data);
-    char *at = strstr(e.msg, said);
-    if (at != NULL)
-        memmove(at, at + strlen(said), strlen(at) - strlen(said) + 1);
-    fail_call(c, "TRYAGAIN nothing was done within redis.timeout_ms: ", BYTES(e.msg));
-    redis_conn_end(c);
-}
-
 static void call_done(struct redis_call *call, err_t rc, struct bytes result)
 {
     struct redis_conn *c = container_of(call, struct redis_conn, call);
@@ -343,7 +330,9 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
         redis_count_doubt(c);
         redis_conn_end(c);
     } else if (rc == ERR_UNAVAILABLE) {
-        give_up(c, result.len > 0 ? result : BYTES("the keys have no leader"));
+        fail_call(c, "TRYAGAIN nothing was done within redis.timeout_ms; last error: ",
+                  result.len > 0 ? result : BYTES("the keys have no leader"));
+        redis_conn_end(c);
     } else if (rc != ERR_CALL_WAITS && c->call_count > 1) {
         c->call_max = 1; /* to find the command that has failed */
     } else if (rc != ERR_CALL_WAITS) {
