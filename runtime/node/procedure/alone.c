@@ -192,6 +192,7 @@ static void end_try(struct procedure_alone *a)
 
 static void try_again(struct procedure_alone *a)
 {
+    a->call->is_in_line = false;
     env_mark(env_of(a), ENV_MARK_CALL_REPEATED);
     end_try(a);
     begin_try(a);
@@ -364,6 +365,7 @@ static void commit(struct procedure_alone *a)
     struct bytes result = may_take_parts
                               ? buf_bytes(&c->last.result)
                               : procedure_recorded_result(&a->stage, c, /* writes */ false);
+    err_t outcome = c->is_in_line ? PROCEDURE_IN_LINE : c->last.rc;
     assert(a->state == COMMITTING);
     m->namespace_id = c->ns;
     m->context =
@@ -383,7 +385,7 @@ static void commit(struct procedure_alone *a)
         .shrinks = a->stage.limits.is_disk_full,
         .is_ordered = a->is_ordered,
         .patience = patience_of(a),
-        .outcome = c->message != NULL ? c->last.rc : ERR_OK, /* a timer that fails writes too */
+        .outcome = c->message != NULL ? outcome : ERR_OK, /* a timer that fails writes too */
         .result = c->is_unstored ? BYTES("") : result,
         .check = c->last.trusts_home && a->view.draft != NULL ? check_home : NULL,
         .may_commit = may_commit,
@@ -835,8 +837,10 @@ static void line_ended(struct env_timer *timer)
     struct procedure_call *c = a->call;
     procedure_return_turn(&c->owner->runners, &a->ticket);
     c->last.is_read_only = false;
-    send_back(a, a->is_large ? PROCEDURE_IN_LINE "other large calls, and has done nothing"
-                             : PROCEDURE_IN_LINE "others that use busy keys, and has done nothing");
+    c->is_in_line = true;
+    send_back(a, a->is_large
+                     ? "the call waits behind other large calls, and has done nothing"
+                     : "the call waits behind others that use busy keys, and has done nothing");
 }
 
 /* A call in line has no reservations, because one with a turn might wait for them. */

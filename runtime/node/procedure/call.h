@@ -129,6 +129,7 @@ struct procedure_call {
         bool is_ahead;  /* of others with its condition, who sleep until it is back */
     } wait;
     bool is_cancelled;
+    bool is_in_line;            /* its ERR_CALL_WAITS is for a turn, and not of tx:wait() */
     bool is_unstored;           /* the region of its home must not have its result */
     _Atomic uint64_t abandoned; /* env_now() when its caller has gone; 0: it has not */
 
@@ -259,9 +260,9 @@ uint64_t procedure_run(struct procedure_states *states, struct procedure_stage *
  * the room of the stage's `keep`. */
 struct bytes procedure_recorded_result(const struct procedure_stage *stage,
                                        const struct procedure_call *c, bool writes);
-/* Begins the result of an ERR_CALL_WAITS that waits for a turn (runners.h), and not in tx:wait(). A region records only
- * the code and the result, and a repeat must get the same response. */
-#define PROCEDURE_IN_LINE "the call waits behind "
+/* The code of a call whose time in the line for a turn (runners.h) has ended. The region records it, so that a repeat
+ * gets the same response: CALL_WAITS with `is_in_line`. No run of a procedure has this code as its result. */
+#define PROCEDURE_IN_LINE ERR_DEADLINE_EXCEEDED
 void procedure_set_error(struct procedure_call *c, err_t rc, const char *why);
 void procedure_set_wrong_home(struct procedure_call *c, struct bytes first_key);
 void procedure_note_keys(struct procedure_call *c, const struct txn_draft *draft); /* sets `keys` */

@@ -48,7 +48,7 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
     m->trace = to_pb(trace);
     m->is_unstored = c->is_unstored;
     m->place = rc == ERR_CALL_WAITS || rc == ERR_SESSION_EXPIRED ? c->turn.due : 0;
-    m->is_in_line = rc == ERR_CALL_WAITS && bytes_starts_with(result, BYTES(PROCEDURE_IN_LINE));
+    m->is_in_line = rc == ERR_CALL_WAITS && c->is_in_line;
     if (rc == ERR_CALL_WAITS && c->wait.backoff_ms != 0) {
         m->status->detail_case = FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS;
         m->status->backoff_ms = c->wait.backoff_ms;
@@ -130,6 +130,8 @@ static void answer_recorded(struct procedure_call *c, err_t rc, struct bytes res
 {
     c->is_unstored = result.len == 0 && procedure_recall_unstored(c);
     result = c->is_unstored ? buf_bytes(&c->last.result) : result;
+    c->is_in_line = rc == PROCEDURE_IN_LINE;
+    rc = c->is_in_line ? ERR_CALL_WAITS : rc;
     if (rc == ERR_SESSION_EXPIRED) {
         result = BYTES("the call's sequence number is older than what the region remembers: "
                        "nothing was done now, but an earlier attempt may have been applied");
