@@ -21,14 +21,13 @@
 /* A batch that was split, and what is known of its result. */
 struct client_split_batch {
     struct flotilla *f;
-    struct client_op *op; /* the whole batch */
-    size_t parts;         /* number of parts without a result */
-    bool any_done;        /* a part was done */
-    bool undetermined;    /* a part may have been done */
-    int code;             /* error of the first part that has failed; OK: none has */
-    uint32_t backoff_ms;  /* of the error `code` */
-    uint64_t hlc;         /* the newest stamp in the responses */
-    char message[300];    /* of the error `code` */
+    struct client_op *op;   /* the whole batch */
+    size_t parts;           /* number of parts without a result */
+    enum net_effect effect; /* the most that a part has had */
+    int code;               /* error of the first part that has failed; OK: none has */
+    uint32_t backoff_ms;    /* of the error `code` */
+    uint64_t hlc;           /* the newest stamp in the responses */
+    char message[300];      /* of the error `code` */
 };
 
 /* ---- Reading a batch ---- */
@@ -91,12 +90,12 @@ static void deliver_result(struct client_op *op, const struct client_reply *repl
 static void finish_split_batch(struct client_split_batch *split)
 {
     struct client_reply reply = { .code = split->code, .message = split->message };
-    if (split->undetermined || (split->any_done && split->code != FLOTILLA_OK))
+    if (split->effect != NET_EFFECT_NONE && split->code != FLOTILLA_OK)
         reply.code = FLOTILLA_UNDETERMINED;
     else
         reply.backoff_ms = split->backoff_ms;
     char text[sizeof split->message + 100];
-    if (split->any_done && split->code != FLOTILLA_OK) {
+    if (split->effect == NET_EFFECT_DONE && split->code != FLOTILLA_OK) {
         snprintf(text, sizeof text,
                  "a part of the batch was done, another was not: for that part, %s",
                  split->message);
@@ -120,7 +119,7 @@ static void finish_part(struct client_op *op, const struct client_reply *reply)
     if (code == FLOTILLA_OK) {
         uint64_t hlc = client_message_u64(reply->body, PB_BATCH_RESPONSE_HLC);
         split->hlc = hlc > split->hlc ? hlc : split->hlc;
-        split->any_done = true;
+        split->effect = NET_EFFECT_DONE;
     } else {
         client_batch_fill_part_all(batch, op->order, op->count, code);
     }
@@ -129,8 +128,8 @@ static void finish_part(struct client_op *op, const struct client_reply *reply)
         message = CLIENT_FORGOTTEN;
     }
     if (code != FLOTILLA_OK) {
-        split->undetermined =
-            split->undetermined || flotilla_error_class(code) == FLOTILLA_CLASS_UNDETERMINED;
+        if (flotilla_error_class(code) == FLOTILLA_CLASS_UNDETERMINED)
+            net_effect_raise(&split->effect, NET_EFFECT_UNKNOWN);
         if (split->code == FLOTILLA_OK) {
             split->code = code;
             split->backoff_ms = reply->backoff_ms;
@@ -143,7 +142,7 @@ static void finish_part(struct client_op *op, const struct client_reply *reply)
 
 bool client_continues_batch(const struct client_op *op)
 {
-    return op->whole != NULL && op->whole->any_done;
+    return op->whole != NULL && op->whole->effect == NET_EFFECT_DONE;
 }
 
 /* ---- Splitting ---- */
@@ -437,7 +436,8 @@ bool client_split_expired(struct flotilla *f, struct client_op *op,
     /* Stores all results, which were checked above. Those of the expired writes are replaced when the new part ends. */
     (void)!client_batch_fill_part(split->op->batch, op->order, op->count, reply->body);
     split->hlc = hlc > split->hlc ? hlc : split->hlc;
-    split->any_done = split->any_done || expired < op->count;
+    if (expired < op->count)
+        split->effect = NET_EFFECT_DONE;
     /* make_part() has copied the refused sequence number. Clears it, so that the part gets new numbers when it is
      * sent. */
     list_remove(&part->exactly_once);

@@ -170,12 +170,6 @@ struct net_once_response net_once_read_call(err_t code, struct bytes call_respon
     return r;
 }
 
-bool net_once_is_passing(err_t rc)
-{
-    return rc == ERR_NOT_LEADER || rc == ERR_EPOCH_NOT_MATCH || rc == ERR_REGION_NOT_FOUND ||
-           rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE || rc == ERR_WRITE_FENCED;
-}
-
 enum net_once_next net_once_take(struct net_once *o, const struct net_once_response *r)
 {
     assert(!net_once_needs_number(o) && o->state != NET_ONCE_ENDED);
@@ -190,8 +184,7 @@ enum net_once_next net_once_take(struct net_once *o, const struct net_once_respo
     bool is_recorded = (r->stamp != 0 && rc != ERR_SESSION_EXPIRED) || rc == ERR_RESULT_LOST;
     if (net_once_is_in_doubt(o) && is_recorded)
         set_state(o, NET_ONCE_NUMBERED);
-    bool is_temporary = net_once_is_passing(rc) || rc == ERR_KEY_LOCKED ||
-                        rc == ERR_DEADLINE_EXCEEDED || rc == ERR_HLC_REFUSED;
+    bool is_temporary = net_code_has(rc, NET_RETRY_NUMBERED);
     if (is_recorded || !is_temporary)
         net_once_drop_number(o);
     if (is_temporary)

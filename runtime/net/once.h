@@ -15,6 +15,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "net/effect.h"
 
 enum {
     NET_ONCE_IDS = 128,
@@ -105,7 +106,10 @@ void net_once_put_context(const struct net_once *o, uint64_t answered, uint8_t *
 void net_once_put_call(const struct net_once *o, uint32_t wait_ms, uint8_t **at);
 
 /* True for refusals after which any request may be sent again as it is: its region has moved, or cannot serve now. */
-bool net_once_is_passing(err_t rc);
+static inline bool net_once_is_passing(err_t rc)
+{
+    return net_code_has(rc, NET_RETRY_REQUEST);
+}
 
 struct net_once_response {
     err_t code; /* ERR_UNDETERMINED also if there is no response */

@@ -303,6 +303,7 @@ void node_call_reply(const struct node_call *c, err_t rc, struct buf *body)
         rc = authorize_again(c, body);
     if (body->len > NET_ANSWER_SMALL)
         rc = refuse_without_room(c, rc, body);
+    assert(net_effect_allows(c->effect, rc));
     uint64_t us = node_call_count(c, rc);
     if (!c->is_forwarded && (rc == ERR_OK || rc == ERR_NOT_FOUND || rc == ERR_CONFLICT))
         hot_offer_request(calls->hot, served->method, c->request->body);

@@ -12,6 +12,7 @@
 #include "base/pool.h"
 #include "env/env.h"
 #include "method.h"
+#include "net/effect.h"
 #include "net/rpc.h"
 #include "region/region.h"
 #include "slow.h"
@@ -79,9 +80,10 @@ struct node_call {
     struct net_call *net;              /* NULL: it comes from node_calls_ask() */
     /* delivers the response; may take its memory */
     void (*reply)(const struct node_call *call, struct buf *response);
-    uint64_t began;    /* env_now() when the handler was called */
-    bool is_forwarded; /* another store serves it */
-    bool is_audited;   /* although its method is not */
+    uint64_t began;         /* env_now() when the handler was called */
+    bool is_forwarded;      /* another store serves it */
+    bool is_audited;        /* although its method is not */
+    enum net_effect effect; /* raise it in the copy that gets the response */
     /* If set, a forward takes and sends this body instead: a call with its home and user. */
     struct buf *completed;
     uint32_t ns;     /* that the request names first; 0: none */
@@ -119,7 +121,8 @@ void node_calls_tally(struct node_calls *calls, const struct env_peer *client, u
 /* Adds a call that ends with `rc` to its method's metrics, as each response does. Returns its microseconds. */
 uint64_t node_call_count(const struct node_call *c, err_t rc);
 /* Sends the response `body`, whose status is `rc`. Afterwards `body` is empty, but may still have memory: use it again,
- * or free it. If there is no room for a large response, and the request has changed nothing, sends SERVER_IS_BUSY. */
+ * or free it. If there is no room for a large response, and the request has changed nothing, sends SERVER_IS_BUSY.
+ * The call's effect must allow `rc` (net/effect.h). */
 void node_call_reply(const struct node_call *c, err_t rc, struct buf *body);
 /* For a handler that keeps `bytes` of its response while it waits. ERR_SERVER_IS_BUSY: there is no room for them. */
 MUST_USE err_t node_call_hold(const struct node_call *c, size_t bytes, struct err *e);

@@ -179,7 +179,8 @@ static void part_start(struct fan_out_part *p)
 
 bool fan_out_may_repeat(const struct fan_out *s, uint32_t item)
 {
-    return leader_call_may_repeat(s->outcomes[item]) && !(s->at_most_once && s->doubtful[item]);
+    return leader_call_may_repeat(s->outcomes[item]) &&
+           !(s->at_most_once && fan_out_is_doubtful(s, item));
 }
 
 bool fan_out_has_tried_enough(struct fan_out *s)
@@ -195,7 +196,7 @@ bool fan_out_has_reached_no_leader(const struct fan_out *s)
             return false;
         is_unfinished = is_unfinished || fan_out_may_repeat(s, i);
     }
-    return is_unfinished && !s->has_progress;
+    return is_unfinished && s->effect != NET_EFFECT_DONE;
 }
 
 /* Returns true if further rounds are left to the client. Not all clients repeat a write that may have been done, so it
@@ -206,9 +207,7 @@ static bool gives_up(struct fan_out *s)
         return true;
     if (!fan_out_has_tried_enough(s) || !fan_out_has_reached_no_leader(s))
         return false;
-    bool client_retries = s->client_retries;
-    for (uint32_t i = 0; i < s->count && s->ops->writes; i++)
-        client_retries = client_retries && !s->doubtful[i];
+    bool client_retries = s->client_retries && (!s->ops->writes || s->effect == NET_EFFECT_NONE);
     return client_retries || node_stores_may_be_cut_off(s->node);
 }
 
@@ -294,13 +293,14 @@ static void retry_fired(struct env_timer *timer)
 void fan_out_init(struct fan_out *s)
 {
     s->outcomes = must_calloc(s->count, sizeof *s->outcomes);
-    s->doubtful = must_calloc(s->count, sizeof *s->doubtful);
+    s->failed = must_calloc(s->count, sizeof *s->failed);
     for (uint32_t i = 0; i < s->count; i++)
         s->outcomes[i] = ERR_UNAVAILABLE; /* a retryable error, so round_begin() starts the item */
     list_init(&s->parts);
     s->timer = (struct env_timer){ .fire = retry_fired };
     s->rounds = s->idle_rounds = 0;
-    s->has_progress = s->why_is_final = false;
+    s->effect = NET_EFFECT_NONE;
+    s->why_is_final = false;
 }
 
 void fan_out_begin(struct fan_out *s)
@@ -315,14 +315,16 @@ void fan_out_settle(struct fan_out *s, uint32_t item)
 {
     s->outcomes[item] = ERR_OK;
     s->idle_rounds = 0;
-    s->has_progress = s->has_progress || s->running > 0; /* else the caller has settled it */
+    if (s->running > 0) /* else the caller has settled it */
+        s->effect = NET_EFFECT_DONE;
 }
 
 void fan_out_refuse(struct fan_out *s, uint32_t item, err_t rc)
 {
     assert(rc != ERR_OK);
     s->outcomes[item] = rc;
-    s->doubtful[item] = s->doubtful[item] || rc == ERR_UNDETERMINED;
+    net_effect_raise(&s->failed[item], net_effect_of(rc));
+    net_effect_raise(&s->effect, s->failed[item]);
 }
 
 void fan_out_explain(struct fan_out *s, err_t rc, struct bytes why, uint32_t backoff_ms)
@@ -351,7 +353,7 @@ err_t fan_out_outcome(const struct fan_out *s, uint32_t item)
 
 bool fan_out_is_doubtful(const struct fan_out *s, uint32_t item)
 {
-    return s->doubtful[item];
+    return s->failed[item] != NET_EFFECT_NONE;
 }
 
 void fan_out_stop(struct fan_out *s)
@@ -390,7 +392,7 @@ void fan_out_free(struct fan_out *s)
     assert(s->running == 0 && (s->outcomes == NULL || list_empty(&s->parts)));
     list_remove(&s->link);
     free(s->outcomes);
-    free(s->doubtful);
+    free(s->failed);
     s->outcomes = NULL;
-    s->doubtful = NULL;
+    s->failed = NULL;
 }

@@ -88,13 +88,13 @@ struct fan_out {
     /* of a part that has failed: see fan_out_explain() */
     char why[256];
     uint32_t backoff_ms;
-    unsigned rounds; /* number of retries so far; read only */
+    unsigned rounds;        /* number of retries so far; read only */
+    enum net_effect effect; /* of all attempts; DONE: a leader has done an item. Read only */
 
     /* the rest is private */
-    err_t *outcomes;      /* of each item; ERR_OK: it is settled */
-    bool *doubtful;       /* of each item: an attempt has ended with UNDETERMINED */
-    bool has_progress;    /* a leader has done an item */
-    unsigned idle_rounds; /* number of retries since an item was last done */
+    err_t *outcomes;         /* of each item; ERR_OK: it is settled */
+    enum net_effect *failed; /* of each item: the effect of its attempts that have failed */
+    unsigned idle_rounds;    /* number of retries since an item was last done */
     bool why_is_final;
     struct list parts;
     unsigned running; /* number of parts that have not ended */

@@ -1,7 +1,6 @@
 #include "leader_call.h"
 
 #include "base/container.h"
-#include "net/once.h"
 
 #define PAUSE_MIN_NS (10 * MS)
 #define PAUSE_MAX_NS (200 * MS)
@@ -54,12 +53,6 @@ void leader_call_cancel(struct leader_call *call)
 {
     end_without_response(call, net_peers_cancel(&call->peer) ? ERR_UNDETERMINED : ERR_UNAVAILABLE,
                          "the node is stopping: try another");
-}
-
-bool leader_call_may_repeat(err_t rc)
-{
-    return net_once_is_passing(rc) || rc == ERR_UNDETERMINED ||
-           rc == ERR_DEADLINE_EXCEEDED /* of a single call */;
 }
 
 uint64_t leader_call_pause_ns(unsigned repetitions, uint64_t max_ns)

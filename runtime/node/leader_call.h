@@ -9,6 +9,7 @@
 #pragma once
 
 #include "base/duration.h"
+#include "net/effect.h"
 #include "net/peers.h"
 #include "net/rpc.h"
 #include "net/status.h"
@@ -36,7 +37,10 @@ void leader_call_cancel(struct leader_call *call);
 
 /* Returns true if a request that has ended with this code may succeed when it is repeated. This includes UNDETERMINED:
  * repeat such a request only if doing it twice is harmless. */
-bool leader_call_may_repeat(err_t rc);
+static inline bool leader_call_may_repeat(err_t rc)
+{
+    return net_code_has(rc, NET_RETRY_IDEMPOTENT);
+}
 /* Returns the pause before the next attempt: 10 ms, doubled for each of the `repetitions` so far, up to `max_ns`. */
 uint64_t leader_call_pause_ns(unsigned repetitions, uint64_t max_ns);
 

@@ -47,6 +47,7 @@ static void end(struct node_send *s, const struct net_status *status, struct byt
     net_once_release(&s->hold, /* is_needed */ false);
     list_remove(&s->link);
     s->state = NODE_SEND_IDLE;
+    assert(s->once.kind != NET_ONCE_AT_MOST || net_effect_allows(s->effect, status->code));
     if (net_once_is_in_doubt(&s->once))
         s->ops->done(s, &(struct net_status){ ERR_UNDETERMINED, .message = status->message },
                      BYTES(""));
@@ -91,6 +92,7 @@ void node_send_take(struct node_send *s, const struct net_status *status, struct
         r = net_once_read_call(r.code == ERR_INTERNAL ? ERR_UNAVAILABLE : r.code, response);
     enum net_once_next next = net_once_take(&s->once, &r);
     bool is_in_doubt = net_once_is_in_doubt(&s->once);
+    net_effect_raise(&s->effect, net_effect_of(r.code));
     s->result = r.result;
     ids->last = r.stamp > ids->last ? r.stamp : ids->last;
     if (r.code == ERR_HLC_REFUSED && s->once.state == NET_ONCE_NUMBERED)
@@ -214,7 +216,6 @@ static void came_back(struct leader_call *call, const struct net_status *status,
     struct node_send *s = container_of(call, struct node_send, away);
     env_timer_stop(s->node->env, &s->timer);
     s->is_unanswered = !call->has_response;
-    s->has_lost_response |= s->is_unanswered && status->code == ERR_UNDETERMINED;
     if (status->code != ERR_UNDETERMINED || s->request.method != NET_CALL ||
         !begin_download(s, response))
         node_send_take(s, status, response);
@@ -282,7 +283,7 @@ static void begin(struct node *n, struct node_send *s)
     s->node = n;
     s->body_len = s->body.len;
     s->pauses = s->hops = 0;
-    s->has_lost_response = false;
+    s->effect = NET_EFFECT_NONE;
     s->is_abandoned = n->sends->stopped;
     list_init(&s->link);
     list_push_back(&n->sends->running, &s->link);

@@ -51,7 +51,7 @@ struct node_send {
     unsigned pauses, hops; /* the second: repeats without a pause, since the last one */
     bool is_abandoned;
     bool is_unanswered;     /* the last attempt went to another store, and has got no response */
-    bool has_lost_response; /* some attempt may have reached such a store */
+    enum net_effect effect; /* the most that an attempt has reported */
 
     struct list link;
     struct env_timer timer;

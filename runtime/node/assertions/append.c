@@ -169,10 +169,7 @@ static err_t status_of(const struct fan_out *s)
 {
     if (!s->client_retries || !fan_out_has_reached_no_leader(s))
         return ERR_OK;
-    for (uint32_t i = 0; i < s->count; i++)
-        if (result_of(s, i) == ERR_UNDETERMINED)
-            return ERR_UNDETERMINED;
-    return ERR_UNAVAILABLE;
+    return s->effect == NET_EFFECT_NONE ? ERR_UNAVAILABLE : ERR_UNDETERMINED;
 }
 
 /* Called when every record is stored or refused. */
@@ -181,6 +178,7 @@ static void send_response(struct fan_out *s)
     struct append *op = append_of(s);
     struct buf reply = { 0 }, scratch = { 0 };
     err_t rc = status_of(s);
+    net_effect_raise(&op->base.call.effect, s->effect);
     node_put_status(&reply, PB_APPEND_ASSERTION_RESPONSE_STATUS, rc,
                     rc == ERR_OK ? (struct bytes){ 0 } : BYTES(error_text(s, rc)),
                     assertions_backoff_ms(rc));

@@ -404,7 +404,8 @@ static void end_forwarded(struct node_send *s, const struct net_status *status, 
          may_run_again = p->command->repeat == NODE_MAY_RUN_AGAIN,
          is_stopped = s->is_unanswered && s->is_abandoned;
     err_t rc = status->code;
-    if (rc != ERR_OK && s->has_lost_response && may_run_again &&
+    bool has_own_words = rc == ERR_OK || (rc == ERR_UNDETERMINED && !s->is_unanswered);
+    if (!has_own_words && s->effect == NET_EFFECT_UNKNOWN && may_run_again &&
         node_command_is_audited(p->command, &p->arguments))
         rc =
             err_set(e, ERR_UNDETERMINED,

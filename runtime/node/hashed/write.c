@@ -10,6 +10,7 @@
  *
  * A rule may divide a bucket that has a shard function and no slots (pd/align.h). The commands of a shard key still go
  * into one part, so a region takes all or none of them, wherever the rule cuts. */
+#include <assert.h>
 #include <stdlib.h>
 
 #include "base/container.h"
@@ -165,6 +166,7 @@ static void make_commands(struct env_job *job)
 static void answer(struct hashed_write *op, err_t rc)
 {
     struct region_write *w = op->request;
+    assert(net_effect_allows(op->fan_out.effect, rc));
     w->rc = rc;
     w->hlc = op->hlc;
     w->backoff_ms = rc == ERR_SERVER_IS_BUSY ? op->fan_out.backoff_ms : 0;
@@ -234,8 +236,7 @@ static void write_ended(struct fan_out *s)
         answer(op, err_set(e, ERR_UNDETERMINED,
                            "%u writes were done, %u others, in other regions, were not: %s", p.done,
                            p.refused, s->why));
-    else if (p.rc == ERR_NOT_LEADER || p.rc == ERR_EPOCH_NOT_MATCH ||
-             p.rc == ERR_REGION_NOT_FOUND || p.rc == ERR_WRITE_FENCED)
+    else if (net_code_has(p.rc, NET_NEEDS_ROUTE))
         answer(op,
                err_set(e, ERR_UNAVAILABLE, "no leader of the key's region was found: %s", s->why));
     else

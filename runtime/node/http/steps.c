@@ -99,7 +99,7 @@ static enum http_step end_in_doubt(struct http_steps *s, err_t rc, struct bytes 
         set_error(
             s, ERR_UNDETERMINED,
             "an earlier attempt may have been done, and its result is no longer known: read the keys");
-    else if (s->is_in_doubt || http_data_status(rc) > 404)
+    else if (s->effect != NET_EFFECT_NONE || http_data_status(rc) > 404)
         wrap_error(s, ERR_UNDETERMINED,
                    "the write may have happened: repeat it with the same Idempotency-Key",
                    response);
@@ -129,7 +129,8 @@ static void prepare_send(struct http_steps *s, const struct http_moment *now)
     s->state = !has_key(s)                        ? STEP_SEND
                : s->once.home == NET_ONCE_NO_HOME ? STEP_FIND_HOME
                                                   : STEP_CLAIM;
-    s->record.is_shared = s->is_in_doubt = false;
+    s->record.is_shared = false;
+    s->effect = NET_EFFECT_NONE;
     bool holds_older = s->hold.id != NULL;
     if (has_key(s))
         net_once_draw(&s->once, now->numbers, &s->hold, s->data->wait_ms > 0, now->stamp);
@@ -143,7 +144,7 @@ static void begin_attempt(struct http_steps *s, const struct http_moment *now)
     buf_clear(&s->data->results);
     s->read.left = buf_bytes(&s->data->reads);
     s->state = STEP_READ;
-    s->is_in_doubt = false;
+    s->effect = NET_EFFECT_NONE;
     if (s->read.left.len == 0)
         prepare_send(s, now);
     if (s->data->op != DATA_TXN || !s->data->deletes_ranges)
@@ -353,7 +354,7 @@ static enum http_step answer_for_range(struct http_steps *s, const struct http_m
             if (of_key != ERR_OK && of_key != ERR_NOT_FOUND) {
                 rc = of_key;
                 response = f.bytes;
-                s->is_in_doubt = true; /* the other keys are deleted */
+                s->effect = NET_EFFECT_DONE; /* the other keys are deleted */
             }
         }
         if (rc == ERR_OK)
@@ -553,7 +554,7 @@ static enum http_step answer_for_record(struct http_steps *s, const struct http_
         return HTTP_STEP_DONE;
     }
     bool is_stopped = rc == ERR_FAILED_PRECONDITION; /* no repeat will learn more (pd/paused.h) */
-    if ((rc != ERR_OK && s->is_in_doubt) || (is_stopped && s->record.is_shared))
+    if ((rc != ERR_OK && s->effect != NET_EFFECT_NONE) || (is_stopped && s->record.is_shared))
         return end_in_doubt(s, rc, response);
     if (is_stopped) {
         set_buf(&s->response, response);
@@ -732,7 +733,8 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
     bool waits = (next == NET_ONCE_WAITS || next == NET_ONCE_IN_LINE) && wait_left_ms(s, now) > 0;
     bool may_succeed = has_stale_reads || next == NET_ONCE_AGAIN || next == NET_ONCE_RENEW ||
                        next == NET_ONCE_IN_LINE;
-    s->is_in_doubt |= rc == ERR_UNDETERMINED && net_once_is_in_doubt(&s->once);
+    if (rc == ERR_UNDETERMINED && net_once_is_in_doubt(&s->once))
+        net_effect_raise(&s->effect, NET_EFFECT_UNKNOWN);
     if (next == NET_ONCE_GO_HOME) {
         put_home(s, now, r.home);
         prepare_send(s, now);

@@ -90,7 +90,7 @@ struct http_steps {
     struct net_once once; /* of SEND; a shared number is in doubt */
     struct net_once_hold hold; /* from the oldest of its own numbers that the record may have */
     uint64_t expired;          /* the last number that was refused as expired */
-    bool is_in_doubt;          /* a copy that this request has sent may have taken effect */
+    enum net_effect effect;    /* of the copies that this request has sent */
     struct {
         struct bytes left;   /* of data->reads, from the current one on */
         struct buf next_key; /* empty: its first page */
@@ -141,6 +141,6 @@ static inline bool http_steps_is_read(const struct http_steps *s)
 /* True if the request may have written something, so that it must not simply be refused. */
 static inline bool http_steps_have_effect(const struct http_steps *s)
 {
-    return s->is_in_doubt || s->record.version != 0 ||
+    return s->effect != NET_EFFECT_NONE || s->record.version != 0 ||
            (s->data->op == DATA_DELETE_RANGE && s->data->deleted > 0);
 }

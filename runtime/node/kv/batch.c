@@ -157,6 +157,7 @@ static bool is_expired(const struct kv_op *op)
 static void batch_done(struct region_write *w)
 {
     struct kv_op *op = container_of(w, struct kv_op, write);
+    kv_op_raise_effect(op);
     if (w->rc != ERR_OK) {
         kv_op_refuse(op, w->rc, w->error.msg, w->backoff_ms, &w->hint, op->commands, w->count);
         return;

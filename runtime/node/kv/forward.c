@@ -39,12 +39,11 @@ static void forwarded_free(struct forwarded *f)
     free(f);
 }
 
-/* Answers a request if the leader's response is missing, or cannot be passed on. If the leader may have carried
- * out the request (`may_be_done`), and the request may not be idempotent, the client gets UNDETERMINED. In all other
- * cases it gets NOT_LEADER, and tries again. */
-static void fail_forwarded(struct forwarded *f, bool may_be_done)
+/* Answers a request if the leader's response is missing, or cannot be passed on. Unless it may have had an
+ * effect, the client gets NOT_LEADER, and tries again. */
+static void fail_forwarded(struct forwarded *f)
 {
-    if (may_be_done && f->call.served->method->repeat == REPEAT_UNSAFE)
+    if (f->call.effect != NET_EFFECT_NONE)
         node_call_fail(
             &f->call, ERR_UNDETERMINED,
             "the request was sent to the region's leader, whose response did not arrive: it may "
@@ -98,6 +97,10 @@ static void call_done(struct leader_call *call, const struct net_status *status,
         send(f);
         return;
     }
+    /* An idempotent request counts as having no effect, so that its client retries it. */
+    bool is_unsafe = f->call.served->method->repeat == REPEAT_UNSAFE;
+    if (is_unsafe)
+        net_effect_raise(&f->call.effect, net_effect_of(rc));
     if (!call->has_response && rc == ERR_TOO_LARGE) { /* trying again would not help */
         node_call_fail(&f->call, rc,
                        "the request is larger than the region's leader accepts (limits.frame_max)",
@@ -111,19 +114,18 @@ static void call_done(struct leader_call *call, const struct net_status *status,
         return;
     }
     if (!call->has_response) {
-        fail_forwarded(f, /* may_be_done */ rc == ERR_UNDETERMINED);
+        fail_forwarded(f);
         return;
     }
     if (rc == ERR_NOT_LEADER && f->owner->config.gateway) {
         if (!follow_redirect(f, status))
             /* a gateway's client gets no address, because it may be unable to reach that store */
-            fail_forwarded(f, /* may_be_done */ false);
+            fail_forwarded(f);
         return;
     }
     /* The connection replaces a response that is too long by TOO_LARGE. The client would then think that its write was
      * not done. So it gets UNDETERMINED instead. */
-    bool hides_write = body.len > f->call.request->caller->response_max &&
-                       f->call.served->method->repeat == REPEAT_UNSAFE;
+    bool hides_write = body.len > f->call.request->caller->response_max && is_unsafe;
     if (!hides_write && buf_append(&reply, body) == ERR_OK) {
         node_call_reply(&f->call, rc, &reply);
         forwarded_free(f);
@@ -131,7 +133,8 @@ static void call_done(struct leader_call *call, const struct net_status *status,
         node_call_fail(&f->call, ERR_RESULT_LOST, NODE_RESULT_TOO_LARGE, /* backoff_ms */ 0);
         forwarded_free(f);
     } else {
-        fail_forwarded(f, /* may_be_done */ true);
+        net_effect_raise(&f->call.effect, is_unsafe ? NET_EFFECT_UNKNOWN : NET_EFFECT_NONE);
+        fail_forwarded(f);
     }
     buf_free(&reply);
 }

@@ -217,9 +217,24 @@ bool kv_op_fail_if_no_room(struct kv_op *op, const struct storage_result *result
     return result->no_room;
 }
 
+void kv_op_raise_effect(struct kv_op *op)
+{
+    const struct kv_backend *b = &op->kv->backend;
+    const struct region_write *w = &op->write;
+    if (w->rc != ERR_OK)
+        net_effect_raise(&op->call.effect, net_effect_of(w->rc));
+    for (uint32_t i = 0; w->rc == ERR_OK && i < w->count && op->call.effect != NET_EFFECT_DONE;
+         i++) {
+        const struct storage_result *result = b->result(b->self, w, i);
+        if (!result->is_repeat)
+            net_effect_raise(&op->call.effect, net_effect_of(result->rc));
+    }
+}
+
 static void write_done(struct region_write *w)
 {
     struct kv_op *op = container_of(w, struct kv_op, write);
+    kv_op_raise_effect(op);
     if (w->rc != ERR_OK) {
         kv_op_refuse(op, w->rc, w->error.msg, w->backoff_ms, &w->hint, &op->command, /* count */ 1);
         return;

@@ -56,6 +56,8 @@ void kv_op_refuse(struct kv_op *op, err_t rc, const char *message, uint32_t back
  * answers SERVER_IS_BUSY, ends the operation and returns true. Sending the conflict would be unsafe: the client could
  * take the missing value for an empty one, and overwrite the key. */
 bool kv_op_fail_if_no_room(struct kv_op *op, const struct storage_result *result);
+/* Raises the effect of the request by the results of op->write, which has ended. */
+void kv_op_raise_effect(struct kv_op *op);
 /* Sends op->reply, whose status is `rc`, and ends the operation. */
 void kv_op_reply(struct kv_op *op, err_t rc);
 

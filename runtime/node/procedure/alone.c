@@ -151,7 +151,7 @@ static struct procedure_call *alone_end(struct procedure_alone *a)
 static void fail(struct procedure_alone *a, err_t rc, const char *why)
 {
     struct err e;
-    bool is_passing = rc != ERR_UNDETERMINED && rc != ERR_UNAVAILABLE && leader_call_may_repeat(rc);
+    bool is_passing = net_code_has(rc, NET_NEEDS_ROUTE) || rc == ERR_DEADLINE_EXCEEDED;
     err_set(&e, is_passing ? ERR_SERVER_IS_BUSY : rc, "%s",
             why[0] != '\0' ? why : "a region of the call does not answer: nothing was done");
     procedure_refuse(alone_end(a), e.code, e.msg, (struct region_hint){ 0 });
@@ -261,6 +261,8 @@ static void committed(struct txn_call *commit, const struct txn_result *recorded
 {
     struct procedure_alone *a = container_of(commit, struct procedure_alone, commit);
     assert(a->state == COMMITTING);
+    if (commit->ops.written.count > 0)
+        net_effect_raise(&a->call->request.effect, net_effect_of(rc));
     if (recorded != NULL && recorded->is_repeat) {
         procedure_answer_repeat(alone_end(a), rc, recorded->value, recorded->hlc);
     } else if (recorded != NULL) {

@@ -242,6 +242,8 @@ static void succeed(struct list *ran, uint64_t hlc)
                               c->last.reads, c->last.reads > 0 ? c->last.read_bytes : 0,
                               c->command != 0 && c->last.writes > 1 ? c->last.writes
                                                                     : c->command != 0);
+        if (c->command != 0 && c->wait.places == NULL)
+            net_effect_raise(&c->request.effect, net_effect_of(c->last.rc));
         c->wait.is_probed = c->wait.is_probed || c->command != 0;
         c->command = 0;
         if (c->wait.places == NULL)
@@ -264,11 +266,14 @@ static void come_to_nothing(struct procedure_queue *q, struct list *ran,
         bool is_innocent =
             w->rc == ERR_FAILED_PRECONDITION ||
             (w->rc == ERR_UNDETERMINED && (c->command == 0 || c->wait.places != NULL));
+        if (!is_applied && c->command != 0 && c->wait.places == NULL)
+            net_effect_raise(&c->request.effect, net_effect_of(w->rc));
         if (r != NULL && r->is_repeat && !r->no_room) {
             procedure_answer_repeat(take_out(c), r->rc, buf_bytes(&r->value), w->hlc);
         } else if (r != NULL && r->rc == ERR_SERVER_IS_BUSY) {
             procedure_refuse(take_out(c), r->rc, TXN_NO_ROOM_FOR_REPLY, (struct region_hint){ 0 });
         } else if (runs_again || is_innocent) {
+            assert(c->request.effect == NET_EFFECT_NONE);
             list_remove(&c->link);
             list_push_back(&q->again, &c->link);
             c->command = 0;

@@ -123,7 +123,7 @@ static void abandon(struct attempt *a, err_t rc, const char *why)
 {
     env_mark(a->env, ENV_MARK_ATTEMPT_ABANDONED);
     unlock(a);
-    if (rc == ERR_KEY_LOCKED || rc == ERR_ABORTED || leader_call_may_repeat(rc))
+    if (net_code_has(rc, NET_RETRY_TRANSACTION))
         txn_commit_retry(a->commit);
     else
         txn_commit_fail(a->commit, rc, why);
@@ -206,9 +206,13 @@ static void decided(struct txn_send *s, err_t rc)
         r.number = s->step.number;
         r.is_repeat = false;
     }
-    /* The lost DECIDE may still commit, or has done so, and a sweeper has removed the locks since. */
-    if (s->doubtful && (rc != ERR_OK || r.rc == ERR_ABORTED || r.rc == ERR_SESSION_EXPIRED ||
-                        r.rc == ERR_SERVER_IS_BUSY)) {
+    /* Without a recorded decision, a lost DECIDE may still commit, or has done so, and a sweeper has removed the locks
+     * since. */
+    bool is_recorded = rc == ERR_OK && r.rc != ERR_ABORTED && r.rc != ERR_SESSION_EXPIRED &&
+                       r.rc != ERR_SERVER_IS_BUSY;
+    enum net_effect *effect = &a->commit->call.effect;
+    net_effect_raise(effect, is_recorded ? net_effect_of(r.rc) : s->unnoticed);
+    if (!is_recorded && *effect != NET_EFFECT_NONE) {
         txn_commit_fail(
             attempt_free(a), ERR_UNDETERMINED,
             "a region has not answered in time: the transaction may or may not be done");

@@ -127,6 +127,7 @@ static void give_up(struct txn_commit *c, struct err *e)
 void txn_commit_retry(struct txn_commit *c)
 {
     struct err e;
+    assert(c->call.effect == NET_EFFECT_NONE);
     if (c->procedure != NULL && c->pause.count >= c->procedure->patience)
         txn_commit_fail(c, ERR_CONFLICT, NULL);
     else if (txn_pause(c->txn, &c->pause, c->call.request->deadline, &e) != ERR_OK)
@@ -158,6 +159,8 @@ static void written(struct region_write *w)
 {
     struct txn_commit *c = container_of(w, struct txn_commit, write);
     const struct storage_result *r = w->rc == ERR_OK ? region_write_result(w, 0) : NULL;
+    if (c->request.message->n_writes > 0)
+        net_effect_raise(&c->call.effect, net_effect_of(r != NULL ? r->rc : w->rc));
     /* a split may have divided the keys */
     if (w->rc == ERR_EPOCH_NOT_MATCH)
         txn_commit_retry(c);

@@ -41,7 +41,7 @@ void txn_call_checked(struct txn_call *call, bool holds);
 
 struct txn_commit {
     struct node_txn *txn;
-    struct node_call call;      /* of a procedure: only `request` */
+    struct node_call call;      /* of a procedure: only `request` and `effect` */
     struct txn_call *procedure; /* NULL: it is a client's transaction */
     uint64_t since;             /* the stamp at which it began, for reserve.h */
     struct txn_request request;

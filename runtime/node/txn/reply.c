@@ -44,7 +44,7 @@ static void send_next(struct txn_send *s, err_t rc)
     step->number += step->result.len;
     size_t left = p->reply.len - step->number, max = txn_reply_step_max(p->txn, step->keep);
     if (rc != ERR_OK || p->has_result) {
-        decide->doubtful = false;
+        decide->unnoticed = NET_EFFECT_NONE;
         decide->failed_region = s->failed_region;
         memcpy(decide->fan.why, s->fan.why, sizeof s->fan.why);
         free(p);

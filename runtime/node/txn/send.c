@@ -349,7 +349,8 @@ static void ended(struct fan_out *fan)
     for (uint32_t i = 0; i < s->count; i++) {
         if (rc == ERR_OK && (rc = fan_out_outcome(fan, i)) != ERR_OK && find_route(fan, i, &route))
             s->failed_region = route.region_id;
-        s->doubtful = s->doubtful || fan_out_is_doubtful(fan, i);
+        if (fan_out_is_doubtful(fan, i))
+            s->unnoticed = NET_EFFECT_UNKNOWN;
     }
     fan_out_free(fan);
     if (rc != ERR_OK || s->is_needless || s->later == 0) {
@@ -388,7 +389,8 @@ static void send_part(struct txn_send *s)
 
 void txn_send(struct node_txn *t, struct txn_send *s)
 {
-    s->doubtful = s->is_needless = false;
+    s->unnoticed = NET_EFFECT_NONE;
+    s->is_needless = false;
     s->failed_region = 0;
     s->later = s->count;
     s->txn = t;

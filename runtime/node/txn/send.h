@@ -39,8 +39,8 @@ struct txn_send {
     /* ERR_OK: all ops were applied. Otherwise `fan.why` may have the reason. May free `s`, or send it again. */
     void (*done)(struct txn_send *s, err_t rc);
 
-    bool
-        doubtful; /* set before `done`: a response was lost, so ops may have been applied unnoticed */
+    /* Set before `done`. UNKNOWN: a response was lost, so ops may have been applied unnoticed. Otherwise NONE. */
+    enum net_effect unnoticed;
     uint64_t
         failed_region; /* set before `done`: of the first op that was not applied; 0: none is known */
     bool is_needless; /* the rest is private */
