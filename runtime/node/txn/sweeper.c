@@ -30,7 +30,8 @@ enum {
     SPANS_SHARE = 64,   /* of memory_bytes */
     SOON_SHARE = 16,    /* likewise: for the keys that are due soon, and again for the timers */
     UNLISTED_SCANS = 4, /* in a retention */
-    LATE_MS = 20000,    /* each time that a range is so much further behind, it slows down less */
+    UNLISTED_WAIT_MS = 150000, /* but at least so often, because a new leader begins to wait anew */
+    LATE_MS = 20000, /* each time that a range is so much further behind, it slows down less */
 };
 
 struct scan {
@@ -148,7 +149,9 @@ static void range_end(struct range *r)
 /* Returns the stamp of the next scan for unlisted tombstones. It waits, so that more of them are due. */
 static uint64_t unlisted_scan_at(const struct range *r)
 {
-    uint64_t at, wait = hlc_pack((uint64_t)r->retention_s * 1000 / UNLISTED_SCANS, 0);
+    uint64_t at,
+        wait = hlc_pack(u64_min((uint64_t)r->retention_s * 1000 / UNLISTED_SCANS, UNLISTED_WAIT_MS),
+                        0);
     return ckd_add(&at, r->agenda.unlisted_due, wait) ? UINT64_MAX : at;
 }
 

@@ -7,7 +7,7 @@
  *
  * It scans all side rows when it begins to lead a range, and then follows the applied changes (agenda.h). Later scans
  * read only the rows around due keys (spans.h). It has no durable state. Only for unlisted tombstones (txn/row.h)
- * it reads all versioned rows of a range, at most four times in a retention.
+ * it reads all versioned rows of a range.
  *
  * It leaves a namespace alone while that is restored: a primary or a lease may not have arrived yet.
  * In a paused namespace (pd/paused.h) it starts no timers, and in a still one it only resolves locks. */

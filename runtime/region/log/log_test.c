@@ -289,7 +289,9 @@ TEST(log_grows_only_while_a_majority_has_room)
     struct buf body = { 0 };
     put_many(m, 10);
     settle(c, 1, STORES_1_TO_3);
+    CHECK(!region_disk_space_member_is_full(region_find(m->regions, 1)));
     fill_to_4_percent(c, f);
+    CHECK(region_disk_space_member_is_full(region_find(m->regions, 1)));
     put_big(c, m, 40 << 10);
     CHECK(!region_voters_are_full(m->regions, 1));
     CHECK(region_has_room_to_lock(m->regions, 1, 8 << 20));

@@ -86,12 +86,9 @@ void region_disk_space_update(struct region_store *rs)
     if (!rs->stats.disk_full && disk_account_room(a, DISK_FOR_WRITE) > 0)
         m->disk.refuses_since = 0;
     m->disk.others_are_short = false;
-    m->disk.some_are_full = rs->stats.disk_full || disk_account_room(a, DISK_FOR_WRITE) == 0;
-    for (size_t i = 0; i < rs->links.count; i++) {
-        const struct region_link *link = rs->links.items[i];
-        m->disk.others_are_short |= link->disk.room != 0;
-        m->disk.some_are_full |= !link->lost && (link->disk.is_full || link->disk.room == 1);
-    }
+    m->disk.lacks_room = rs->stats.disk_full || disk_account_room(a, DISK_FOR_WRITE) == 0;
+    for (size_t i = 0; i < rs->links.count; i++)
+        m->disk.others_are_short |= rs->links.items[i]->disk.room != 0;
 }
 
 /* A running compaction gives back its inputs. Free space that could not be allocated does not count for a while. */
@@ -220,6 +217,19 @@ bool region_voters_are_full(struct region_store *rs, uint64_t region)
     struct region *r = rs->maintenance.disk.others_are_short ? region_find(rs, region) : NULL;
     return r != NULL && r->role == RAFT_LEADER &&
            is_full(short_voter(r, /* cost */ 0, /* grows */ true));
+}
+
+bool region_disk_space_member_is_full(const struct region *r)
+{
+    const struct region_disk_space *d = &r->rs->maintenance.disk;
+    for (unsigned i = 0; d->others_are_short && i < r->meta.conf.n; i++) {
+        if (r->meta.store[i] == r->rs->store_id)
+            continue;
+        const struct region_link *link = region_link_of(r->rs, r->meta.store[i]);
+        if (!link->lost && (link->disk.is_full || link->disk.room == 1))
+            return true;
+    }
+    return d->lacks_room;
 }
 
 bool region_has_room_to_lock(struct region_store *rs, uint64_t region, uint64_t bytes)

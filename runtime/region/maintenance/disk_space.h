@@ -24,9 +24,8 @@ struct region_disk_space {
     uint64_t refuses_since; /* env_now() since when no entries had room; 0: the last ones had */
     bool
         others_are_short; /* a store has reported its room since the last measurement, or before it */
-    bool
-        some_are_full; /* this store or a linked one had no room for writes at the last measurement */
-    bool is_paused;    /* the engine, as last logged */
+    bool lacks_room;      /* for writes, at the last measurement */
+    bool is_paused;       /* the engine, as last logged */
     /* Free space that the disk reported when the log last found no room, as under a quota; env_now() of that. */
     uint64_t unusable_bytes, failed_at;
 };
@@ -40,6 +39,8 @@ void region_disk_space_note_no_room(struct region_store *rs);
 /* Called when a write to the log has found no room. Sets DISK_FULL, unless the change log has files to give up. */
 void region_disk_space_exhausted(struct region_store *rs);
 
+/* True if this store, or that of another member, has no room for writes. */
+bool region_disk_space_member_is_full(const struct region *r);
 /* For a leader. Returns ERR_DISK_FULL or ERR_SERVER_IS_BUSY, and sets the write's error, if it has no room. */
 MUST_USE err_t region_disk_space_admit(struct region *r, struct region_write *w, bool grows);
 /* For a follower. Returns how many of the first `n` entries of an append have room. They count as received. */

@@ -160,7 +160,7 @@ static bool may_have_room_again(const struct region *r)
         return false;
     const struct quota *q = map_get_u64(&r->rs->quotas.by_ns, load_u32_be(r->meta.start.data));
     bool is_full = (q != NULL && q->is_full) ||
-                   (r->rs->maintenance.disk.some_are_full && r->load.since.other_deletes > 0);
+                   (r->load.since.other_deletes > 0 && region_disk_space_member_is_full(r));
     return is_full && (!region_is_being_written(r) || is_measurement_old(r));
 }
 

@@ -281,9 +281,10 @@ static uint32_t leap_of(const struct region *r, const struct command *c)
                : 0;
 }
 
-static bool saves_room_now(const struct region_store *rs)
+static bool saves_room_now(const struct region *r)
 {
-    return (rs->maintenance.disk.some_are_full || env_rare(rs->env, ENV_MARK_ROOM_SAVED)) &&
+    const struct region_store *rs = r->rs;
+    return (region_disk_space_member_is_full(r) || env_rare(rs->env, ENV_MARK_ROOM_SAVED)) &&
            (rs->gate.may_save_room == NULL || rs->gate.may_save_room(rs->gate.user));
 }
 
@@ -294,7 +295,7 @@ static void encode_entry(const struct region *r, const struct region_proposal *p
 {
     struct buf bytes = { .data = entry->data, .cap = entry->len };
     bool places = r->rs->gate.places != NULL && r->rs->gate.places(r->rs->gate.user);
-    bool saves_room = saves_room_now(r->rs);
+    bool saves_room = saves_room_now(r);
     err_t rc = storage_entry_begin(&bytes, hlc, r->meta.version);
     list_for_each(node, &p->writes) {
         struct region_write *w = container_of(node, struct region_write, node);
