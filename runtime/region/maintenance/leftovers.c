@@ -1,6 +1,7 @@
 #include "region_int.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "storage/disk_account.h"
 #include "storage/rows.h"
 
@@ -9,6 +10,7 @@ enum {
     EXCESS_SHARE = 10,
     ROW_OVERHEAD = 24, /* bytes of a row in a file, beside its key and value */
     RESTING_LOOKS = 3,
+    PAUSE_TIMES = 10,
 };
 
 bool region_leftovers_are_many(struct region_leftovers *l, uint64_t file_bytes, uint64_t row_bytes)
@@ -24,10 +26,24 @@ bool region_leftovers_are_many(struct region_leftovers *l, uint64_t file_bytes, 
     return l->has_compacted;
 }
 
+static void follow_compaction(struct region_leftovers *l, struct storage *store, uint64_t now)
+{
+    struct storage_compaction c = storage_compaction(store);
+    l->was_cut_short |= c.running ? storage_keeps_old_rows(store) : c.lacks_bytes > 0;
+    if (c.running || !l->was_cut_short)
+        return;
+    l->has_compacted = l->was_cut_short = false;
+    l->not_before = now + 30 * SECOND + PAUSE_TIMES * (now - l->began);
+}
+
 void region_leftovers_tick(struct region_store *rs)
 {
     const struct engine_stats *engine = &rs->maintenance.storage.engine;
-    if (!rs->stats.disk_full || engine->levels == 0 ||
+    struct region_leftovers *l = &rs->maintenance.leftovers;
+    uint64_t now = env_now(rs->env);
+    if (l->has_compacted)
+        follow_compaction(l, rs->store, now);
+    if (!rs->stats.disk_full || engine->levels == 0 || now < l->not_before ||
         storage_account(rs->store)->idle_looks < RESTING_LOOKS ||
         storage_compaction(rs->store).running || storage_keeps_old_rows(rs->store))
         return;
@@ -37,10 +53,11 @@ void region_leftovers_tick(struct region_store *rs)
         const struct region_load *load = &container_of(node, struct region, node)->load;
         rows += region_load_bytes(load) + ROW_OVERHEAD * region_load_keys(load);
     }
-    if (!region_leftovers_are_many(&rs->maintenance.leftovers, files, rows))
+    if (!region_leftovers_are_many(l, files, rows))
         return;
     logger_info(rs->log,
                 "the disk is full, and the data files are larger than their rows: compacting",
                 logger_u64("file_bytes", files), logger_u64("row_bytes", rows));
     storage_compact(rs->store);
+    l->began = now;
 }

@@ -5,7 +5,8 @@
  *
  *   files = ratio * rows + excess      `ratio`: the best compression that was seen since the last such compaction
  *
- * A compaction begins when the excess has grown by a tenth of the files. So a wrong guess costs only one. */
+ * A compaction begins when the excess has grown by a tenth of the files. So a wrong guess costs only one. One that
+ * lacked room or met a snapshot proves nothing. The next waits for 30 s, and ten times its duration. */
 #pragma once
 
 #include <stdint.h>
@@ -14,6 +15,8 @@ struct region_leftovers {
     double ratio;       /* at most 1; 0: not known */
     double excess;      /* bytes that the last compaction has not freed */
     bool has_compacted; /* and both are still those from before */
+    bool was_cut_short;
+    uint64_t began, not_before; /* env_now() */
 };
 
 /* Takes the size of the data files and of the rows, while the engine rests. True: a full compaction should begin. */
