@@ -322,6 +322,17 @@ static void changed(struct region_observer *o, uint64_t region, const struct txn
     wake_if_needed(r);
 }
 
+/* One key with a hole at its row or side row would make the region refuse the whole sweep. */
+static bool is_lost(const struct range *r, struct bytes key)
+{
+    struct storage *store = r->sweeper->node->store;
+    struct command row = { .kind = COMMAND_CAS, .namespace_id = r->ns, .key = key },
+                   side = { .kind = COMMAND_RAW_DELETE, .namespace_id = r->ns, .key = key };
+    return storage_has_holes(store) &&
+           (storage_check_command(store, r->id[0], &row, NULL) != ERR_OK ||
+            storage_check_command(store, r->id[0], &side, NULL) != ERR_OK);
+}
+
 /* ---- Tasks ---- */
 
 static unsigned slowdown_of(const struct range *r)
@@ -455,6 +466,8 @@ static void note_page(struct range *r, struct bytes page)
             damaged++;
             continue;
         }
+        if (txn_row_is_unlisted(&side.row) && is_lost(r, key))
+            continue; /* a hole may have more of them than the agenda has room for */
         struct txn_change state = { .ns = r->ns,
                                     .key = key,
                                     .version = side.row.version,
@@ -591,15 +604,6 @@ static void sweep(struct range *r, struct agenda_entry **entries, size_t count, 
                                       .announce_at_once = true,
                                       .done = swept };
     region_propose(n->regions, &t->write);
-}
-
-/* One lost key would make the region refuse the whole sweep. */
-static bool is_lost(const struct range *r, struct bytes key)
-{
-    struct storage *store = r->sweeper->node->store;
-    struct command read = { .kind = COMMAND_CAS, .namespace_id = r->ns, .key = key };
-    return storage_has_holes(store) &&
-           storage_check_command(store, r->id[0], &read, NULL) != ERR_OK;
 }
 
 static void pause_ended(struct env_timer *timer)

@@ -34,6 +34,7 @@ static struct {
         uint64_t changed;
         bool are_known;  /* to the region */
         bool is_endless; /* each page says that more rows follow */
+        bool has_hole;   /* the side row of the first one would be in it */
     } unlisted;
     struct txn_limits limits;
     struct {
@@ -104,7 +105,14 @@ const struct pd_metadata *__wrap_node_pd_client_metadata(const struct node_pd_cl
 
 bool __wrap_storage_has_holes(const struct storage *store)
 {
-    return false;
+    return t.unlisted.has_hole;
+}
+
+err_t __wrap_storage_check_command(struct storage *store, uint64_t region,
+                                   const struct command *command, struct err *e)
+{
+    bool is_raw = command->kind == COMMAND_RAW_DELETE;
+    return is_raw && load_u32(command->key.data) == 0 ? ERR_DATA_LOSS : ERR_OK;
 }
 
 const struct storage_ident *__wrap_storage_ident(const struct storage *store)
@@ -559,6 +567,19 @@ TEST(unlisted_tombstones_of_an_earlier_leader_are_swept_also_after_a_failure)
     CHECK_EQ(end_sweep(1), 3);
     sim_world_run_for(t.world, 600 * SECOND);
     CHECK_EQ(t.unlisted.scans, 2);
+    end();
+}
+
+TEST(a_hole_in_the_side_rows_keeps_only_its_own_unlisted_tombstones)
+{
+    begin(/* slowdown */ 1);
+    t.unlisted.count = 3;
+    t.unlisted.changed = __wrap_region_hlc(NULL);
+    sim_world_run_for(t.world, 100 * SECOND);
+    t.unlisted.are_known = t.unlisted.has_hole = true;
+    sim_world_run_for(t.world, 20 * SECOND);
+    CHECK_EQ(end_sweep(1), 2);
+    CHECK_EQ(t.txn.agenda->timed_bytes, 0);
     end();
 }
 
