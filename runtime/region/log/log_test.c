@@ -281,6 +281,33 @@ TEST(changes_keep_their_room_while_a_compaction_borrows_it)
     cluster_free(c);
 }
 
+/* Runs a full compaction, during which a snapshot is open. */
+static void compact_beside_snapshot(struct cluster *c, struct machine *m)
+{
+    struct engine *engine = storage_engine(m->store);
+    struct engine_snapshot *snapshot = engine_mem.snapshot(engine);
+    storage_compact(m->store);
+    region_leftovers_tick(m->regions);
+    engine_mem.snapshot_free(engine, snapshot);
+    run_for(c, 3 * SECOND);
+}
+
+TEST(only_the_compaction_of_leftovers_is_repeated_after_a_snapshot)
+{
+    struct cluster *c = cluster_new(10);
+    struct machine *m = leader(c);
+    struct region_leftovers *l = &m->regions->maintenance.leftovers;
+    *l = (struct region_leftovers){ .has_compacted = true, .began = env_now(m->env) };
+    compact_beside_snapshot(c, m);
+    CHECK(!l->has_compacted && l->not_before > env_now(m->env));
+
+    *l = (struct region_leftovers){ .has_compacted = true, .began = env_now(m->env) };
+    run_for(c, 3 * SECOND);
+    compact_beside_snapshot(c, m); /* an operator's, perhaps weeks later */
+    CHECK_EQ(l->not_before, 0);
+    cluster_free(c);
+}
+
 TEST(log_grows_only_while_a_majority_has_room)
 {
     struct cluster *c = cluster_new(10);

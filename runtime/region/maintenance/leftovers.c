@@ -30,10 +30,13 @@ static void follow_compaction(struct region_leftovers *l, struct storage *store,
 {
     struct storage_compaction c = storage_compaction(store);
     l->was_cut_short |= c.running ? storage_keeps_old_rows(store) : c.lacks_bytes > 0;
-    if (c.running || !l->was_cut_short)
+    if (c.running)
         return;
-    l->has_compacted = l->was_cut_short = false;
-    l->not_before = now + 30 * SECOND + PAUSE_TIMES * (now - l->began);
+    if (l->was_cut_short) {
+        l->has_compacted = l->was_cut_short = false;
+        l->not_before = now + 30 * SECOND + PAUSE_TIMES * (now - l->began);
+    }
+    l->began = 0;
 }
 
 void region_leftovers_tick(struct region_store *rs)
@@ -41,7 +44,7 @@ void region_leftovers_tick(struct region_store *rs)
     const struct engine_stats *engine = &rs->maintenance.storage.engine;
     struct region_leftovers *l = &rs->maintenance.leftovers;
     uint64_t now = env_now(rs->env);
-    if (l->has_compacted)
+    if (l->began != 0)
         follow_compaction(l, rs->store, now);
     if (!rs->stats.disk_full || engine->levels == 0 || now < l->not_before ||
         storage_account(rs->store)->idle_looks < RESTING_LOOKS ||

@@ -16,7 +16,7 @@ struct region_leftovers {
     double excess;      /* bytes that the last compaction has not freed */
     bool has_compacted; /* and both are still those from before */
     bool was_cut_short;
-    uint64_t began, not_before; /* env_now() */
+    uint64_t began, not_before; /* env_now(); `began` is 0 unless the compaction runs */
 };
 
 /* Takes the size of the data files and of the rows, while the engine rests. True: a full compaction should begin. */
