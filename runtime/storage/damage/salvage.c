@@ -557,7 +557,9 @@ static err_t move_files(struct storage *store, const char *from, const char *int
     char *to =
         is_new ? must_format("%s/%s%016llx", into, prefix, (unsigned long long)env_random_u64(env))
                : must_strdup(into);
-    if (is_new && (rc = env_mkdir(env, to, e)) == ERR_OK && select == select_abandoned)
+    if (is_new && (rc = env_mkdir(env, to, e)) == ERR_OK)
+        rc = env_dir_sync(env, into, e); /* or a power cut could lose it with its files */
+    if (is_new && rc == ERR_OK && select == select_abandoned)
         logger_warn(store->log_to, "abandoned files stay until you delete them",
                     logger_text("path", to));
     for (size_t at = 0; rc == ERR_OK && at < s.names.len;) {

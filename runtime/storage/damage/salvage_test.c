@@ -2,6 +2,7 @@
 #include "storage/damage.h"
 
 #include "apply/apply_int.h"
+#include "base/must.h"
 #include "chunk.h"
 #include "layout.h"
 #include "storage/apps.h"
@@ -541,21 +542,55 @@ TEST(damage_that_a_salvage_meets_is_salvaged_too)
     fixture_free(&f);
 }
 
-TEST(a_salvage_survives_a_crash_at_each_step)
+/* Gives the closed store a data file that its engine does not know. */
+static void add_data_file(struct fixture *f, const char *dir)
 {
-    for (uint64_t effect = 1, is_done = false; !is_done; effect++) {
-        struct fixture f = filled(effect);
-        damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("d\1"));
-        compact(&f);
-        fixture_crash(&f, SIM_CRASH_LOSE);
-        sim_disk_stop_at(f.disk, sim_disk_effects(f.disk) + effect);
+    char *path = must_format("%s/000007.sst", dir);
+    (void)!env_mkdir(f->env, dir, NULL);
+    CHECK_EQ(env_write_file(f->env, path, BYTES("rows of a data file"), NULL), ERR_OK);
+    CHECK_EQ(env_dir_sync(f->env, "/store/db", NULL), ERR_OK);
+    free(path);
+}
+
+/* Cuts the power at each disk operation of the next start, in several ways. Frees `closed`. */
+static void check_start_keeps_data_file(struct fixture *closed)
+{
+    enum { CUTS = 12 };
+    for (uint64_t run = 0, is_done = false; !is_done; run++) {
+        struct fixture f = *closed;
+        f.disk = sim_disk_copy(closed->disk, run);
+        fixture_boot(&f);
+        sim_disk_stop_at(f.disk, sim_disk_effects(f.disk) + 1 + run / CUTS);
         is_done = fixture_open(&f, NULL) == ERR_OK && !sim_disk_stopped(f.disk);
-        fixture_crash(&f, SIM_CRASH_RANDOM);
+        fixture_crash(&f, run % CUTS == 0 ? SIM_CRASH_LOSE : SIM_CRASH_SECTORS);
         fixture_reopen(&f);
         CHECK_STR(marks(&f), "abc!efghij");
         CHECK(old_engines(&f) > 0);
+        CHECK(sim_disk_contains(f.disk, BYTES("rows of a data file")));
         fixture_free(&f);
     }
+    fixture_free(closed);
+}
+
+TEST(a_salvage_survives_a_crash_at_each_step)
+{
+    struct fixture f = filled(1);
+    damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("d\1"));
+    compact(&f);
+    fixture_crash(&f, SIM_CRASH_LOSE);
+    add_data_file(&f, "/store/db");
+    check_start_keeps_data_file(&f);
+}
+
+TEST(a_data_file_that_was_put_back_survives_a_crash_at_each_step)
+{
+    struct fixture f = filled(1);
+    damage(&f, ENGINE_DEFAULT, KEY("d"), KEY("d\1"));
+    compact(&f);
+    restart(&f);
+    fixture_crash(&f, SIM_CRASH_LOSE);
+    add_data_file(&f, "/store/db/" ENGINE_FOUND);
+    check_start_keeps_data_file(&f);
 }
 
 TEST(a_full_disk_delays_the_salvage_and_loses_nothing)
