@@ -10,13 +10,13 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "first_config.h"
+#include "lost_changes.h"
 #include "node/evidence.h"
 #include "node/heat.h"
 #include "pd/consent.h"
 #include "sim_invariants/invariants.h"
 #include "sim_storm/limits.h"
 #include "sim_storm/promise.h"
-#include "storage/changes.h"
 #include "storage/damage.h"
 #include "txn/change.h"
 #include "txn/limits.h"
@@ -61,6 +61,7 @@ struct machine { /* machine of a node */
     int64_t wall_offset;   /* how far its wall clock is ahead of true time, ns */
     uint32_t ppm;          /* speed of its clocks; PPM: the speed of true time */
     char start_error[300]; /* why the last start failed; empty: it succeeded */
+    struct lost_changes lost_changes;
 };
 
 struct client_machine { /* machine of a client */
@@ -275,8 +276,7 @@ static void free_crashed(struct machine *m)
     if (m->state != MACHINE_CRASHED)
         return;
     invariants_forget(m->cluster->config.invariants, m->world);
-    m->cluster->counts.losses_of_changes +=
-        sim_cluster_gives_up_changes(node_storage(m->node), /* ends */ true);
+    lost_changes_look(&m->lost_changes, m->node, m->disk, /* ends */ true);
     node_abandon(m->node);
     sim_world_close(m->world);
     m->node = NULL;
@@ -307,8 +307,7 @@ static void handle_exit(struct machine *m)
     *(clean ? &c->counts.exits_clean : &c->counts.exits_failed) += 1;
     invariants_forget(m->cluster->config.invariants, m->world);
     m->inquires = !clean && storage_is_in_doubt(node_storage(m->node), NULL);
-    c->counts.losses_of_changes +=
-        sim_cluster_gives_up_changes(node_storage(m->node), /* ends */ true);
+    lost_changes_look(&m->lost_changes, m->node, m->disk, /* ends */ true);
     node_close(m->node);
     sim_world_close(m->world);
     m->node = NULL;
@@ -582,15 +581,15 @@ void sim_cluster_replace_disk(struct sim_cluster *c, unsigned node)
     sim_disk_free(m->disk);
     m->disk = sim_disk_new(prng_u64(&c->prng));
     m->initialised = false;
-    c->counts.losses_of_changes++;
+    m->lost_changes.until = UINT64_MAX;
 }
 
-bool sim_cluster_gives_up_changes(struct storage *store, bool ends)
+struct lost_changes *sim_cluster_lost_changes(struct sim_cluster *c, unsigned node)
 {
-    struct storage_changes_stats stats = storage_changes_stats(store);
-    const char *cause;
-    return stats.dropped_bytes > 0 || (ends && stats.is_on && !stats.is_durable) ||
-           storage_has_holes(store) || storage_salvages(store, &cause) > 0;
+    struct machine *m = &c->machines[node];
+    if (m->state == MACHINE_UP)
+        lost_changes_look(&m->lost_changes, m->node, m->disk, /* ends */ false);
+    return &m->lost_changes;
 }
 
 void sim_cluster_save_disk(struct sim_cluster *c, unsigned node)

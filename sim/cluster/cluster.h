@@ -50,8 +50,6 @@ struct sim_cluster_counts {
     uint64_t starts, crashes, exits_clean, exits_failed, refused_starts;
     /* how many times the cluster refused a node that ran on an older copy of its disk (sim_cluster_restore_disk) */
     uint64_t refused_disk_copies;
-    /* disks that were replaced, and nodes that ended with sim_cluster_gives_up_changes() */
-    uint64_t losses_of_changes;
 };
 
 struct sim_cluster;
@@ -120,8 +118,8 @@ void sim_cluster_keep_down(struct sim_cluster *c, unsigned node);
 void sim_cluster_allow_restart(struct sim_cluster *c, unsigned node);
 /* Gives a node an empty disk. The node must be down. Its next start initialises it again, with the same store id. */
 void sim_cluster_replace_disk(struct sim_cluster *c, unsigned node);
-/* True if the store has dropped changes at a limit or was damaged; if it `ends`, also if they are only in memory. */
-bool sim_cluster_gives_up_changes(struct storage *store, bool ends);
+/* Looks at the node if it is up, and returns what it may have lost (lost_changes.h). */
+struct lost_changes *sim_cluster_lost_changes(struct sim_cluster *c, unsigned node);
 /* Saves a copy of the node's disk, as a file system snapshot would while the node runs. Replaces an earlier copy. */
 void sim_cluster_save_disk(struct sim_cluster *c, unsigned node);
 /* Kills the node and restarts it on the saved copy. When the node exits with NODE_EXIT_STORE or does not start, the

@@ -117,9 +117,14 @@ static bool has_switchovers(const struct run_plan *plan)
 }
 
 /* The load `changes` finalizes it. */
+static bool is_about_changes(const struct run_plan *plan)
+{
+    return plan->load != NULL && side_kind_named(plan->load) == SIDE_CHANGES;
+}
+
 static bool has_upgrade(const struct run_plan *plan)
 {
-    return plan->load != NULL && side_kind_named(plan->load) == SIDE_CHANGES && plan->seed % 5 == 2;
+    return is_about_changes(plan) && plan->seed % 5 == 2;
 }
 
 /* Creates the side loads, and splits their namespaces into some regions. */
@@ -131,6 +136,8 @@ static void add_side_loads(struct run *r, struct prng prng)
     r->side = side_loads_new(r->cluster, prng_u64(&prng), pace);
     if (r->plan->load != NULL)
         side_loads_keep_only(r->side, side_kind_named(r->plan->load));
+    if (is_about_changes(r->plan))
+        side_loads_add_changes(r->side);
     if (has_greedy_tenant(r->plan))
         side_loads_add_greedy(r->side);
     if (has_quotas(r->plan))

@@ -1,7 +1,9 @@
-/* The change log (storage/changes.h) has what each batch wrote, and claims to be complete only where it is. */
+/* The change log (storage/changes.h) has what each batch wrote, claims to be complete only where it is, and
+ * keeps its files over a power cut. */
 #include "invariants_int.h"
 
 #include "backup/change.h"
+#include "disk_int.h"
 #include "txn/row.h"
 
 static bool have_same_key(const struct backup_row *a, const struct backup_row *b)
@@ -150,13 +152,46 @@ static bool has_change(struct watched *w, const struct backup_change *wanted)
     return false;
 }
 
+static bool has_durable_name(struct sim_disk *disk, const char *path)
+{
+    char name[256];
+    struct disk_inode *dir = disk_find_parent(disk, path, name);
+    return disk_names_get(&dir->durable_names, name) == disk_find(disk, path);
+}
+
+/* Another replica would cover the loss, so no follower of changes notices it. A run may have removed a file, and a
+ * failed sync before the start leaves bytes that only seem to be on the disk. */
+static void check_files(struct watched *w)
+{
+    const struct changes *c = &w->store->changes;
+    struct sim_disk *disk = sim_world_disk(w->world);
+    uint64_t at, end;
+    for (const struct changes_file *f = c->files; f != NULL && f < c->files + c->file_count; f++) {
+        if (f->end <= f->offset || f->end <= changes_start(c))
+            continue;
+        char *path = changes_path_at(c, f->offset, &at);
+        const struct disk_inode *file = disk_find(disk, path);
+        REQUIRE(w, 0,
+                file == NULL || file->diverged ||
+                    (file->durable.len >= f->end - f->offset && has_durable_name(disk, path) &&
+                     has_durable_name(disk, c->path)),
+                "changes leave the memory only when their file survives a power cut");
+        free(path);
+    }
+    struct bytes state = model_get(engine_mem_rows(w->store->engine), model_durable(w->model),
+                                   ENGINE_TICK, BYTES(CHANGES_STATE_KEY));
+    REQUIRE(w, 0, !take_u64(&state, &end) || end <= c->written || c->has_failed || c->had_no_room,
+            "changes are in their files before their rows survive a crash");
+}
+
 void invariants_of_changes(struct watched *w)
 {
     enum { CHANGES_PER_TURN = 2 };
     if (w->store->changes.id == 0 || w->all->may_diverge ||
         w->turns * CHANGES_PER_TURN < w->changes_at)
         return;
-    w->changes_at = w->turns * CHANGES_PER_TURN;
+    w->changes_at = w->turns * CHANGES_PER_TURN + w->store->changes.file_count;
+    check_files(w);
     for (unsigned i = 0; i < SAMPLES; i++) {
         struct bytes sample = buf_bytes(&w->all->samples[i]);
         struct backup_change change;

@@ -98,6 +98,8 @@ void side_loads_leave_out(struct side_loads *s, enum side_kind kind);
 void side_loads_add_greedy(struct side_loads *s);     /* in place of SIDE_APPS */
 void side_loads_add_switchover(struct side_loads *s); /* with the loads that can bear it */
 void side_loads_add_quotas(struct side_loads *s);     /* after side_loads_add_greedy() */
+/* After side_loads_keep_only(): mostly registers the repository before the faults. It runs the cluster. */
+void side_loads_add_changes(struct side_loads *s);
 /* In place of all other loads. The nodes must have scripts. It runs the cluster. */
 void side_loads_add_residency(struct side_loads *s);
 /* Gives a node, before it starts, pools that this load can fill. */

@@ -7,7 +7,8 @@
  * 3. The steps of each attempt, and the reads of each transaction, are in the order of their stamps.
  * 4. A standby gets the rows of the last moment, although old requests arrive again, and serves none of them.
  * 5. After the faults the follower reaches the present.
- * 6. A registered repository gets no gap, also after a long absence, unless a store has met a limit or lost data.
+ * 6. A registered repository gets no gap, also after a long absence, except in a span in which a store has met a
+ *    limit or lost data. Nor does any other store drop a change that the repository lacks.
  * 7. When all repositories are retired, the stores free the space of their changes. */
 #include "side_int.h"
 
@@ -22,6 +23,7 @@
 #include "command.h"
 #include "decode/message.h"
 #include "fields/kvrpc.h"
+#include "lost_changes.h"
 #include "proto/backuppb.h"
 #include "region/change_log.h"
 #include "storage/command.h"
@@ -36,12 +38,13 @@ struct changes {
     bool has_chain;
     /* The first report to the PD leader that has not failed. Once it has ended, the repository's record is durable. */
     struct sim_command *report;
-    bool is_protected; /* all stores have known the repository, and had the changes above `reach` */
+    bool
+        is_protected; /* all stores have known the repository, and had the changes that it lacked */
     bool is_unregistered; /* like a process that does not reach the PD leader */
     uint64_t away_until;  /* true time */
-    bool has_damaged;     /* a file of a change log */
     bool is_last;         /* the other loads have finished */
     uint64_t start, reach;
+    uint64_t reported;  /* the highest `reach` that was sent to the PD leader */
     uint64_t present;   /* as in the last plan */
     uint64_t to;        /* of the span that is being read */
     unsigned lost;      /* rounds in a row */
@@ -303,7 +306,7 @@ static void end_chain(struct changes *c)
     buf_free(&c->base.rows);
     buf_free(&c->next.rows);
     c->base.stamp = c->next.stamp = c->whole = 0;
-    c->has_chain = c->is_protected = false;
+    c->has_chain = false;
 }
 
 static struct storage *store_of(struct changes *c, unsigned node)
@@ -313,16 +316,24 @@ static struct storage *store_of(struct changes *c, unsigned node)
                : NULL;
 }
 
-static bool may_have_gap(struct changes *c)
+/* Fails if a store has dropped changes without a cause, although other replicas may cover that. Returns true if a loss
+ * touches the stamps above `reach`. Call it often, so that each loss gets an early stamp. */
+static bool check_losses(struct changes *c)
 {
     struct sim_cluster *cluster = c->load.cluster;
-    bool may =
-        !c->is_protected || c->has_damaged || sim_cluster_counts(cluster)->losses_of_changes > 0;
-    for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++)
-        may = may || sim_disk_fault_count(sim_cluster_disk(cluster, i), SIM_FAULT_LIE) > 0 ||
-              (store_of(c, i) != NULL &&
-               sim_cluster_gives_up_changes(store_of(c, i), /* ends */ false));
-    return may;
+    uint64_t until = c->reported;
+    for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++) {
+        uint64_t lost = sim_cluster_lost_changes(cluster, i)->until;
+        uint64_t floor =
+            store_of(c, i) != NULL ? lost_changes_floor(sim_cluster_node(cluster, i)) : 0;
+        if (c->is_protected && floor > later(lost, c->reported))
+            side_fail(&c->load,
+                      "n%u has dropped its changes up to %" PRIu64
+                      ", and the repository has them only up to %" PRIu64,
+                      i + 1, floor, c->reported);
+        until = later(until, lost);
+    }
+    return c->reach < until;
 }
 
 static bool keeps_for_repository(struct changes *c, struct node *node)
@@ -359,6 +370,7 @@ static void report_progress(struct changes *c)
     unsigned keeping = 0;
     if (c->is_unregistered)
         return;
+    c->reported = later(c->reported, c->reach);
     struct sim_command *next = tell_pd(c, "backup.progress", OWN_REPOSITORY, c->reach);
     if (c->report == NULL || (sim_command_has_ended(c->report) && c->report->rc != ERR_OK)) {
         sim_command_free(c->report);
@@ -427,7 +439,8 @@ static void planned(struct side_load *load, size_t item, err_t rc, struct bytes 
     c->plan = PB_DECODE(ChangesPlanResponse, response, &c->arena, NULL);
     c->present = c->plan->stamp;
     c->lost = c->plan->state == REGION_CHANGES_LOST ? c->lost + 1 : 0;
-    if (c->lost >= LOST_ROUNDS && c->has_chain && may_have_gap(c)) {
+    bool may_have_gap = check_losses(c) || !c->is_protected;
+    if (c->lost >= LOST_ROUNDS && c->has_chain && may_have_gap) {
         sim_cluster_trace(load->cluster, "changes", "a gap follows %" PRIu64, c->reach);
         end_chain(c);
     }
@@ -437,7 +450,8 @@ static void planned(struct side_load *load, size_t item, err_t rc, struct bytes 
         c->has_chain = true;
         c->start = c->reach = c->to;
         c->is_unregistered = sim_cluster_config(load->cluster)->seed % 7 == 6;
-        if (!c->is_last) /* a backup would start other loads again */
+        /* a backup needs the workload, and at the end it would start other loads again */
+        if (load->all->workload != NULL && !c->is_last)
             side_hurry(load->all->loads[SIDE_BACKUPS]);
     }
     c->chain.len = c->whole;
@@ -458,6 +472,19 @@ static void follow(struct side_load *load, size_t item)
 }
 
 /* ---- Only in runs with --load ---------------------------------------------------------------------------------- */
+
+/* Under faults it takes a good part of a short run until all stores know the repository. */
+void side_loads_add_changes(struct side_loads *all)
+{
+    struct side_load *load = all->loads[SIDE_CHANGES];
+    if (sim_cluster_config(load->cluster)->seed % 8 == 0)
+        return;
+    for (unsigned round = 0; round < 20 && !changes_of(load)->is_protected; round++) {
+        follow(load, 0);
+        side_wait(load);
+        sim_cluster_run(load->cluster, 500 * MS);
+    }
+}
 
 /* Other repositories are faster or slower, and are retired. An upgrade is finalized. */
 static void administer(struct changes *c)
@@ -500,7 +527,7 @@ static void damage_file(struct changes *c, unsigned node)
         sim_cluster_trace(c->load.cluster, "changes", "n%u: %s is damaged", node + 1, v.path);
         must(prng_chance(v.prng, 1, 3) ? sim_disk_remove_name(disk, v.path)
                                        : sim_disk_flip_bit(disk, v.path, at, /* bit */ 0));
-        c->has_damaged = true;
+        sim_cluster_lost_changes(c->load.cluster, node)->has_damaged_file = true;
     }
     buf_free(&file);
 }
