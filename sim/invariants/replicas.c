@@ -158,6 +158,8 @@ static void check_replica(struct watched *w, const struct region *r, bool is_tho
     REQUIRE(w, r->meta.id,
             r->meta.version != least->version || r->apply.changes_since >= least->changes_since,
             "a split or merge passes on that changes are missing");
+    REQUIRE(w, r->meta.id, r->load.size.live <= r->load.size.bytes,
+            "the live bytes of a replica are a part of its bytes");
     check_progress(w, r, seen);
     check_log(w, r);
     check_damage(w, r, seen);

@@ -236,9 +236,27 @@ static void stop_full_stores(struct storm *s)
     }
 }
 
+/* A store that returns catches up from the logs of the others. So that is when one of them reads wrong bits. */
+static void flip_catch_up(struct storm *s, uint64_t step_ns)
+{
+    for (const struct storm_machine *away = s->machines; away < s->machines + s->draw.stores;
+         away++) {
+        if (away->world != NULL || away->up_at_ns > storm_now(s) + 4 * step_ns)
+            continue;
+        struct storm_machine *m = storm_machine_random(s);
+        if (m == NULL || m->io_errors_until > storm_now(s))
+            continue;
+        storm_trace(s, "fault", "s%u reads wrong bits from its log", (unsigned)m->id);
+        s->result->counts.disk_errors++;
+        storm_disk_flip_log(m, SECOND);
+    }
+}
+
 void storm_fault_step(struct storm *s, uint64_t step_ns)
 {
     stop_full_stores(s);
+    if (s->seed % 8 == 6)
+        flip_catch_up(s, step_ns);
     /* a chance of step_ns in fault_every_ns gives one fault per fault_every_ns on average */
     for (unsigned i = 0; i < STORM_FAULTS; i++)
         if (s->draw.fault_every_ns[i] != 0 &&

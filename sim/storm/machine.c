@@ -103,6 +103,23 @@ void storm_disk_add_errors(struct storm_machine *m, enum sim_fault kind, uint32_
     m->io_errors_until = storm_now(m->storm) + ns;
 }
 
+void storm_disk_flip_log(struct storm_machine *m, uint64_t ns)
+{
+    enum { FLIPS = 16 };
+    for (uint64_t nth = 1; nth <= FLIPS; nth++)
+        sim_disk_plan_fault(m->disk, SIM_FAULT_FLIP, "/wal/", nth);
+    m->has_flips = true;
+    m->io_errors_until = storm_now(m->storm) + ns;
+}
+
+/* No start may meet a wrong bit: in the last batch, it looks like a write that a crash has torn. */
+static void end_flips(struct storm_machine *m)
+{
+    if (m->has_flips)
+        sim_disk_cancel_faults(m->disk);
+    m->has_flips = false;
+}
+
 /* Starts the machine, without its store. */
 static void boot(struct storm_machine *m)
 {
@@ -293,6 +310,7 @@ static void prepare_stop(struct storm_machine *m)
 {
     hurry_lanes(m);
     collect_stats(m);
+    end_flips(m);
     storm_restart_remember(m);
     storm_clock_remember(m);
     storm_clock_end_time_alone(m);
@@ -382,8 +400,10 @@ static void end_faults(struct storm_machine *m)
         m->is_full = false;
         clear_fault_rates(m->disk, shortages, 2);
     }
-    if (m->io_errors_until != 0 && is_over(s, &m->io_errors_until))
+    if (m->io_errors_until != 0 && is_over(s, &m->io_errors_until)) {
         clear_fault_rates(m->disk, errors, 4);
+        end_flips(m);
+    }
     if (m->clock_until != 0 && (s->calm || m->clock_until <= storm_now(s)))
         storm_clock_set(m, /* error_ns */ 0, /* ns */ 0);
 }

@@ -90,11 +90,43 @@ static void delete_row(struct storm_machine *m, const struct wrong_row *w)
     must(storage_flush(m->storage, NULL));
 }
 
+/* Cuts a voter off until it needs a snapshot, which the leader's wrong row will make disputed. */
+static void leave_voter_behind(struct storm *s, struct storm_machine *leader,
+                               const struct region_info *region)
+{
+    struct storm_machine *voter = scene_member_except(s, region, leader, NULL);
+    scene_cut_off(s, voter, /* from_it_too */ true);
+    scene_keep_entries(s, /* behind_max */ 2);
+    (void)scene_wait_until_behind(s, leader, region->id, region->last, 5 * SECOND);
+    scene_connect(s, voter);
+}
+
+static void note_few_voters(void *has_few, const struct region_info *info)
+{
+    *(bool *)has_few |= scene_count_voters(info) < STORM_VOTERS_MIN;
+}
+
+/* Does what the manual tells an administrator: gives up the store with the wrong row. If a region would lose its
+ * quorum by that, only deletes the row, because storms have no `flotilla recover`. */
+static void break_tie(struct storm *s, struct storm_machine *wrong, const struct wrong_row *w)
+{
+    bool needs_recovery = s->draw.damaged_store != 0;
+    region_each(wrong->regions, note_few_voters, &needs_recovery);
+    if (needs_recovery) {
+        delete_row(wrong, w);
+        return;
+    }
+    storm_lose_store(s, wrong);
+    storm_check_settles(s, "without the store that has a wrong row");
+    storm_lose_end(s);
+}
+
 void storm_scene_copy_wrong_row(struct storm *s)
 {
     struct region_info info;
     storm_leaders_find(s);
-    const struct storm_leader *l = &s->leaders[storm_random(s, 0, s->leader_count - 1)];
+    const struct storm_leader leader = s->leaders[storm_random(s, 0, s->leader_count - 1)],
+                              *l = &leader;
     struct storm_machine *receiver = choose_receiver(s, &l->info), *wrong = l->machine;
     if (receiver == NULL)
         return;
@@ -110,17 +142,23 @@ void storm_scene_copy_wrong_row(struct storm *s)
     add_row(wrong, &w);
     /* If messages are lost or late, the others may not be at hand. Otherwise they are. */
     const bool is_calm = s->calm = storm_chance(s, 30 * PERCENT);
-    storm_change_move(s, l, storm_stores_of(&l->info) | 1u << receiver->id);
-    storm_machine_wake(l->machine);
+    const bool wants_tie = !is_calm && wrong == l->machine && s->seed % 2 == 0;
+    if (wants_tie)
+        leave_voter_behind(s, wrong, &l->info);
+    if (storm_machine_is_up(l->machine)) {
+        storm_change_move(s, l, storm_stores_of(&l->info) | 1u << receiver->id);
+        storm_machine_wake(l->machine);
+    }
     for (uint64_t end = storm_now(s) + 20 * SECOND;
          storm_now(s) < end && !scene_find_replica(receiver, region, &info);)
         scene_run_with_clients(s, 5 * MS);
     storm_fault_end_all(s);
-    if (!is_calm && lacks_tie_breaker(s, wrong, region))
-        delete_row(wrong, &w); /* in place of an administrator, who must choose */
+    bool may_spread = !is_calm && count_unconfirmed(s) != unconfirmed;
+    if (wants_tie || (!is_calm && lacks_tie_breaker(s, wrong, region)))
+        break_tie(s, wrong, &w);
     storm_check_settles(s, "after a copy beside a wrong row");
 
-    bool may_spread = !is_calm && count_unconfirmed(s) != unconfirmed;
+    may_spread = may_spread || (!is_calm && count_unconfirmed(s) != unconfirmed);
     bool has_spread = has_row(receiver, &w);
     for (struct storm_machine *m = s->machines; m < s->machines + s->draw.stores; m++) {
         if (m != wrong && !may_spread && has_row(m, &w))

@@ -192,6 +192,7 @@ struct storm_machine {
     uint64_t missing_excused;
     bool is_damaged;         /* its engine is, and storm_is_whole() has not seen it healed yet */
     bool may_fail_to_apply;  /* it cannot read rows of regions that have other replicas */
+    bool has_flips;          /* its next reads of the log return wrong bits */
     bool has_met_wrong_rows; /* its store was running during storm_scene_copy_wrong_row() */
     /* what damage.c knows of its snapshot files */
     struct {
@@ -475,6 +476,8 @@ void storm_disk_exhaust(struct storm_machine *m, enum sim_fault kind, uint64_t r
 /* Makes disk operations of a kind fail at random, for `ns` or until the calm phase. */
 void storm_disk_add_errors(struct storm_machine *m, enum sim_fault kind, uint32_t per_million,
                            uint64_t ns);
+/* Gives the next reads of a running store's log a wrong bit each, for `ns` or until the store stops. */
+void storm_disk_flip_log(struct storm_machine *m, uint64_t ns);
 enum sim_crash storm_crash_kind(struct storm_machine *m); /* returns a random kind */
 
 /* ---- restart.c ---- */

@@ -233,6 +233,18 @@ static void set_job_time(struct sim_cluster *c, uint64_t read_ns, uint64_t log_n
         }
 }
 
+/* The first volley shows a node how slow its log is, so it refuses much of the second one, which has little time. */
+static void send_late(struct greedy *g, enum kind kind)
+{
+    unsigned node = gather_leaders(&g->load);
+    for (unsigned is_late = 0; is_late < 2; is_late++) {
+        for (struct slot *s = g->slots; s < g->slots + VOLLEY; s++)
+            send(g, s, GREEDY, kind, node, /* deadline_ms */ is_late ? 100 : 10000);
+        side_wait(&g->load);
+    }
+    sim_cluster_run(g->load.cluster, SECOND);
+}
+
 static void finish(struct side_load *load)
 {
     struct greedy *g = container_of(load, struct greedy, load);
@@ -256,6 +268,9 @@ static void finish(struct side_load *load)
         set_job_time(c, kind == WAIT ? fast : slow, kind == WAIT || kind == CALL ? fast : slow);
         expect(g, kind, VOLLEY, ERR_OK);
     }
+    set_job_time(c, fast, /* log_ns */ 100 * MS);
+    send_late(g, PUT);
+    send_late(g, TXN);
     set_job_time(c, fast, fast);
     for (size_t id = 0, seconds = 0; id < g->fates.len; id++) {
         while (g->fates.data[id] == ACKNOWLEDGED && seconds++ < 300)

@@ -1,8 +1,13 @@
 /* Healing in whole nodes: beside a placement driver that has plans of its own, and after errors that may pass. */
 #include "sim_cluster/cluster.h"
 
+#include "base/container.h"
 #include "base/duration.h"
 #include "base/test.h"
+#include "decode/message.h"
+#include "net/ask.h"
+#include "net/method.h"
+#include "proto/pdpb.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "storage/damage.h"
@@ -149,6 +154,70 @@ TEST(two_stores_heal_from_the_third_unless_their_logs_cannot_bring_it_up_to_date
         sim_cluster_allow_restart(c, 2);
         CHECK_EQ(salvages_at_end(c, /* errors_pass */ lags), lags ? 0 : 2);
     }
+}
+
+struct question {
+    struct net_ask ask;
+    bool is_confirmed;
+};
+
+static void note_evidence(struct net_ask *ask, err_t rc, struct bytes body)
+{
+    struct arena arena = { 0 };
+    CHECK_EQ(rc, ERR_OK);
+    const PbIntactReplicasResponse *m = PB_DECODE(IntactReplicasResponse, body, &arena, NULL);
+    CHECK(m != NULL && m->intact.len == 1);
+    container_of(ask, struct question, ask)->is_confirmed = m->intact.data[0];
+    ask->done = NULL;
+    arena_free(&arena);
+}
+
+/* Asks the node for evidence about region 1, as a store does that has all of its log. */
+static bool confirms(struct sim_cluster *c, unsigned node, const uint8_t *cluster_id)
+{
+    struct region_info info;
+    struct buf body = { 0 };
+    CHECK_EQ(region_info(node_regions(sim_cluster_node(c, node)), 1, &info), ERR_OK);
+    PbDoubtedReplica *replica = PB(DoubtedReplica, .region = 1, .conf_ver = info.conf_ver,
+                                   .version = info.version, .end = to_pb(info.end));
+    PB_ENCODE(&body, PB(IntactReplicasRequest, .replicas = &replica, .n_replicas = 1,
+                        .cluster_id = to_pb(bytes_from(cluster_id, STORAGE_CLUSTER_ID))));
+    struct question q = { .ask = { .address = sim_cluster_address(c, node),
+                                   .method = NET_INTACT_REPLICAS,
+                                   .body = buf_bytes(&body),
+                                   .timeout_ns = SECOND,
+                                   .done = note_evidence } };
+    net_ask(sim_cluster_client_env(c, 0), &q.ask);
+    while (q.ask.done != NULL)
+        sim_cluster_run(c, MS);
+    sim_cluster_run(c, 10 * MS); /* closes the connection */
+    buf_free(&body);
+    return q.is_confirmed;
+}
+
+TEST(only_an_intact_replica_of_the_same_cluster_is_evidence)
+{
+    struct sim_cluster *c = filled(3);
+    struct storage *store = node_storage(sim_cluster_node(c, 0));
+    const struct storage_ident ident = *storage_ident(store);
+    CHECK(confirms(c, 0, ident.cluster_id));
+    CHECK(!confirms(c, 0, (const uint8_t[STORAGE_CLUSTER_ID]){ 0 }));
+    for (unsigned i = 1; i < 3; i++) { /* so that the replica cannot heal */
+        sim_cluster_keep_down(c, i);
+        sim_cluster_crash(c, i, SIM_CRASH_KILL, SECOND);
+    }
+    CHECK_EQ(engine_mem_damage(storage_engine(store), ENGINE_DEFAULT, bytes_from("\0\0\0\1k", 5),
+                               bytes_from("\0\0\0\1l", 5), NULL),
+             ERR_OK);
+    struct buf value = { 0 };
+    CHECK(storage_get_raw(store, 1, BYTES("k"), &value, NULL) != ERR_OK);
+    buf_free(&value);
+    CHECK(storage_has_met_damage(store) && !confirms(c, 0, ident.cluster_id));
+    sim_cluster_run(c, 30 * SECOND); /* the node restarts, and salvages its other rows */
+    store = node_storage(sim_cluster_node(c, 0));
+    CHECK(storage_has_holes(store) && !storage_has_met_damage(store));
+    CHECK(!storage_is_in_doubt(store, NULL) && !confirms(c, 0, ident.cluster_id));
+    sim_cluster_free(c);
 }
 
 TEST(a_single_node_refuses_only_the_writes_that_need_an_unreadable_row)

@@ -1,7 +1,10 @@
-/* Transactional keys while one of two regions is lost, and while clocks differ. */
+/* Transactional keys while one of two regions is lost or slow, and while clocks differ. */
 #include "sim_cluster/cluster.h"
 
+#include "base/container.h"
+#include "base/forecast.h"
 #include "base/hlc.h"
+#include "net/ask.h"
 #include "net/peers.h"
 
 #include "testing/txn_fixture.inc"
@@ -231,6 +234,58 @@ TEST(only_steps_that_end_locks_are_outside_the_share_of_their_namespace)
     end_with("");
     CHECK_EQ(owners[TXN_LOCK], NS);
     CHECK_EQ(owners[TXN_FINISH], 0);
+}
+
+struct timed_request {
+    struct net_ask ask;
+    struct buf body; /* empty: it has ended */
+    err_t rc;
+};
+
+static void note_code(struct net_ask *ask, err_t rc, struct bytes response)
+{
+    struct timed_request *q = container_of(ask, struct timed_request, ask);
+    q->rc = rc == ERR_OK ? net_status_of(response).code : ERR_UNDETERMINED;
+    buf_free(&q->body);
+}
+
+/* Sends many transactions over both regions at once, and returns how many were refused within 10 ms. */
+static unsigned count_early_refusals(unsigned node, uint32_t deadline_ms)
+{
+    enum { VOLLEY = FORECAST_FEW + 8 };
+    struct timed_request all[VOLLEY] = { 0 };
+    unsigned refused = 0;
+    for (struct timed_request *q = all; q < all + VOLLEY; q++) {
+        char low[] = { 'a', (char)('0' + (q - all)), 0 }, high[] = { 'z', low[1], 0 };
+        pb_encode(&q->body, &TXN(WRITE(DELETE, low), PUT(high, "1", TTL(100)))->base);
+        q->ask = (struct net_ask){ .address = sim_cluster_address(cluster, node),
+                                   .method = NET_TXN,
+                                   .body = buf_bytes(&q->body),
+                                   .timeout_ns = 20 * SECOND,
+                                   .deadline_ms = deadline_ms,
+                                   .done = note_code };
+        net_ask(sim_cluster_client_env(cluster, 0), &q->ask);
+    }
+    sim_cluster_run(cluster, 10 * MS);
+    for (const struct timed_request *q = all; q < all + VOLLEY; q++)
+        refused += q->rc == ERR_SERVER_IS_BUSY;
+    for (const struct timed_request *q = all; q < all + VOLLEY; q++)
+        while (q->body.len > 0)
+            sim_cluster_run(cluster, MS);
+    return refused;
+}
+
+TEST(transactions_that_would_be_late_are_refused_at_once)
+{
+    struct region_info info;
+    start();
+    unsigned node = leader_of(cluster, bytes_from("\0\0\0\2a", 5), &info);
+    for (unsigned i = 0; i < STORES; i++)
+        sim_world_set_lane_time(sim_cluster_world(cluster, i), ENV_LANE_LOG, 100 * MS, 100 * MS);
+    CHECK_EQ(count_early_refusals(node, /* deadline_ms */ 10000), 0);
+    CHECK(count_early_refusals(node, /* deadline_ms */ 100) > 0);
+    sim_cluster_run(cluster, 30 * SECOND);
+    end_with("");
 }
 
 TEST_MAIN()
