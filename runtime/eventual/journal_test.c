@@ -150,6 +150,23 @@ TEST(eventual_journal_begins_and_removes_files)
     sim_disk_free(m.disk);
 }
 
+TEST(eventual_journal_does_not_get_a_file_back_once_its_removal_is_synced)
+{
+    struct machine m = { 0 };
+    struct err e = { 0 };
+    uint64_t file;
+    prepare(&m, 1);
+    CHECK_EQ(write_two(&m, 0, 100, &file), ERR_OK);
+    eventual_journal_end_file(m.journal);
+    CHECK_OK(eventual_journal_remove(m.journal, file, &e), e);
+    CHECK_OK(eventual_journal_sync_removals(m.journal, &e), e);
+    crash(&m, SIM_CRASH_LOSE);
+    CHECK_OK(boot(&m, 2, &e), e);
+    CHECK_EQ(m.count, 0);
+    crash(&m, SIM_CRASH_KILL);
+    sim_disk_free(m.disk);
+}
+
 /* Each iteration corrupts one byte of a journal file with three batches, and opens the journal again. The open must
  * report DATA_LOSS, or drop at most the last batch, which could be a torn write. */
 TEST(d34_eventual_journal_tells_damage_from_a_torn_end)

@@ -126,6 +126,22 @@ TEST(net_frame_notices_every_flipped_bit)
     buf_free(&wire);
 }
 
+TEST(net_frame_notices_a_flipped_bit_in_a_request_that_it_skips)
+{
+    struct buf wire = sample_wire();
+    for (size_t at = NET_FRAME_HEADER; at <= wire.len; at++) { /* the last round flips none */
+        struct net_frame_skip skip;
+        struct bytes rest = bytes_from(wire.data + NET_FRAME_HEADER, wire.len - NET_FRAME_HEADER);
+        if (at < wire.len)
+            wire.data[at] ^= 1;
+        CHECK(net_frame_skip_begin(bytes_from(wire.data, NET_FRAME_HEADER), NET_FRAME_MAX, &skip));
+        CHECK_EQ(net_frame_skip_more(&skip, &rest), at < wire.len ? ERR_CORRUPTION : ERR_OK);
+        if (at < wire.len)
+            wire.data[at] ^= 1;
+    }
+    buf_free(&wire);
+}
+
 /* The length field does not include its own 4 bytes. So the smallest valid length is 24 (only a header), and the
  * largest here is 4,092 (NET_FRAME_MAX_BEFORE_HELLO - 4). */
 TEST(net_frame_refuses_a_length_before_its_bytes_are_there)

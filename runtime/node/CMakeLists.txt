@@ -40,7 +40,7 @@ add_layer(node USES base backup assert eventual txn env fields proto decode raft
           watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client storage_testing
-  TESTS ballast_test.c txn/agenda_test.c txn/entries_test.c txn/sweeper_test.c txn/timers_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c node_uv_calls_test.c
+  TESTS ballast_test.c data_dir_test.c txn/agenda_test.c txn/entries_test.c txn/sweeper_test.c txn/timers_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c node_uv_calls_test.c
         access/access_test.c access/attempts_test.c access/commands_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c drop/purge_test.c

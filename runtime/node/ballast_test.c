@@ -78,6 +78,7 @@ TEST(ballast_reserves_space_and_begins_with_a_note)
     node_ballast_ensure(f.env, NULL, "/store", 600 * KIB + 7, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), 600 * KIB + 7);
     CHECK_EQ(before - free_bytes(&f), 600 * KIB + 7);
+    CHECK_EQ(sim_disk_unsynced_bytes(f.disk), 0);
     CHECK_EQ(sim_disk_read_file(f.disk, PATH, &text), ERR_OK);
     CHECK(memmem(text.data, 60, "holds room in reserve", 21) != NULL);
     buf_free(&text);

@@ -15,7 +15,7 @@ add_layer(script USES base env pd txn LINKS PkgConfig::luajit PkgConfig::openssl
           policy/quota_files.c policy/quotas.c policy/report.c policy/revision.c sandbox/sandbox.c console/session.c shard.c policy/sources.c sandbox/state.c sandbox/strings.c load_table.c sandbox/tables.c sandbox/u64.c policy/view.c policy/filter.c policy/why.c
           app/cjson.c app/cmsgpack.c app/duplicate.c app/native.c app/trace.c policy/print.c sandbox/blame.c app/declared.c policy/dropped.c policy/flaws.c
   TESTS app/app_test.c app/plain_sets_test.c sandbox/state_test.c host_test.c sandbox/sandbox_test.c host_threads_test.c host_reload_test.c host_folder_test.c policy/policy_test.c policy/params_test.c
-        policy/dropped_test.c policy/lint_test.c console/render_test.c policy/view_test.c policy/filter_test.c merge_test.c merge_check_test.c shard_test.c)
+        policy/dropped_test.c policy/last_good_test.c policy/lint_test.c console/render_test.c policy/view_test.c policy/filter_test.c merge_test.c merge_check_test.c shard_test.c)
 add_thread_tests(script.host_threads_test)
 embed_files(layer_script script_files ${CMAKE_SOURCE_DIR}/lua ${lua_files})
 embed_files(layer_script merge_files ${CMAKE_SOURCE_DIR}/lua/eventual ${merge_functions})

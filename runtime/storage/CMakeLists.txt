@@ -12,9 +12,9 @@ add_layer(storage USES base eventual txn backup env fields proto raft mvcc
           damage/doubt.c damage/guard.c damage/holes.c damage/keep_rows.c damage/apply_holes.c damage/refusal.c damage/salvage.c damage/saved_metas.c damage/store_damage.c damage/waiting.c engine/engine_rocks_clone.c engine/mem_damage.c engine/mem_file.c
   TEST_USES sim_world uv
   TEST_LINKS storage_contract layer_storage_testing
-  TESTS changes/changes_test.c start_history_test.c engine/engine_rocks_fault_test.c engine/engine_mem_test.c engine/engine_mem_threads_test.c engine/engine_rocks_test.c engine/engine_rocks_space_test.c engine/engine_rocks_room_test.c engine/engine_rocks_model_test.c engine/engine_rocks_damage_test.c engine/row_cache_test.c engine/write_back_test.c engine/engine_shortage_test.c
+  TESTS changes/changes_test.c start_history_test.c engine/engine_rocks_fault_test.c engine/engine_mem_test.c engine/engine_mem_threads_test.c engine/engine_rocks_test.c engine/engine_rocks_space_test.c engine/engine_rocks_room_test.c engine/engine_rocks_model_test.c engine/engine_rocks_damage_test.c engine/engine_rocks_clone_test.c engine/row_cache_test.c engine/write_back_test.c engine/engine_shortage_test.c
         wal/wal_format_test.c wal/wal_test.c checksum_test.c disk_account_test.c layout_test.c apply/namespaces_test.c apply/command_test.c apply/session_test.c apply/sessions_test.c apply/apps_test.c apply/apply_steps_test.c apply/results_test.c history_test.c store/stretches_test.c apply/progress_test.c wal/wal_index_test.c store/unapplied_test.c
-        store/store_test.c store/store_regions_test.c store/store_trap_test.c store/retention_test.c store/store_state_test.c store/store_split_test.c rows_test.c data_files_test.c data_files_crash_test.c store/store_erase_test.c damage/holes_test.c damage/salvage_test.c damage/salvage_rocks_test.c backup_test.c system_test.c system_threads_test.c store/store_cas_test.c store/store_eventual_test.c store/store_crash_test.c store/store_fault_test.c store/store_shortage_test.c store/store_threads_test.c store/store_rocks_test.c)
+        store/store_test.c store/store_regions_test.c store/store_trap_test.c store/retention_test.c store/store_state_test.c store/store_split_test.c rows_test.c data_files_test.c data_files_crash_test.c store/store_erase_test.c damage/holes_test.c damage/salvage_test.c damage/salvage_rocks_test.c backup_test.c system_test.c system_threads_test.c store/store_cas_test.c store/store_eventual_test.c store/store_crash_test.c store/store_durable_test.c store/store_fault_test.c store/store_shortage_test.c store/store_threads_test.c store/store_rocks_test.c)
 
 # A store without a node, for the tests of this and other layers. Who links it sees its headers.
 add_layer(storage_testing USES base eventual txn backup env fields proto raft mvcc storage
@@ -37,3 +37,4 @@ add_long_tests(storage.data_files_crash_test)
 add_long_system_tests(storage.engine_rocks_model_test storage.engine_rocks_space_test storage.engine_rocks_damage_test
                       storage.engine_rocks_room_test storage.salvage_rocks_test)
 target_link_options(storage_engine_shortage_test PRIVATE LINKER:--wrap=rocksdb_delete_file_in_range_cf)
+target_link_options(storage_engine_rocks_clone_test PRIVATE LINKER:--wrap=env_dir_sync)

@@ -136,6 +136,54 @@ TEST(a_waiting_region_returns_although_its_last_write_was_refused)
     cluster_free(c);
 }
 
+static bool exists(struct env *env, const char *path)
+{
+    return env_stat(env, path, &(bool){ 0 }, &(uint64_t){ 0 }, NULL) == ERR_OK;
+}
+
+/* Salvages a copy of the machine's disk, and cuts its power at this disk operation. False: the start had fewer. */
+static bool cut_salvage(struct machine *m, uint64_t effect)
+{
+    struct storage_config config = machine_store_config(m);
+    struct sim_disk *disk = sim_disk_copy(m->disk, effect);
+    struct storage *store = NULL;
+    bool was_cut = false;
+    sim_disk_withhold(disk, "/store/db/CURRENT", ERR_NOT_FOUND);
+    for (unsigned start = 0; start < 2; start++) {
+        struct sim_world *world = sim_world_new(2 * effect + start, disk);
+        struct env *env = sim_world_env(world);
+        if (start == 0 || !exists(env, "/store/db/ready"))
+            CHECK_EQ(storage_order_waiting(env, "/store", NULL), ERR_OK);
+        sim_disk_stop_at(disk, start == 0 ? sim_disk_effects(disk) + effect : 0);
+        if (storage_open(env, &config, &store, NULL) == ERR_OK)
+            storage_abandon(store);
+        CHECK(start == 0 || exists(env, "/store/db/" STORAGE_WAITING "/IDENT"));
+        was_cut = was_cut || sim_disk_stopped(disk);
+        sim_disk_crash(disk, SIM_CRASH_LOSE);
+        sim_world_close(world);
+    }
+    sim_disk_free(disk);
+    return was_cut;
+}
+
+TEST(no_power_cut_ends_the_waiting_or_brings_it_back)
+{
+    struct cluster *c = with_one_voter(658, /* has_learner */ false);
+    struct machine *m = machine(c, 1);
+    uint64_t effect = 1;
+    while (cut_salvage(m, effect))
+        effect++;
+    CHECK(effect > 20);
+    withhold_engine(m);
+    restart(m, SIM_CRASH_LOSE);
+    check_returns(c, m);
+    machine_crash(m, SIM_CRASH_LOSE);
+    machine_boot(m);
+    CHECK(!exists(m->env, "/store/db/" STORAGE_WAITING));
+    machine_open(m);
+    cluster_free(c);
+}
+
 TEST(a_whole_learner_heals_a_waiting_region)
 {
     struct cluster *c = with_one_voter(652, /* has_learner */ true);

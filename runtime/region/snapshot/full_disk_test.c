@@ -1,6 +1,7 @@
 /* Tests snapshots for which the disk has no room. */
 #include "testing/fixture_change.inc"
 
+#include "file.h"
 #include "storage/disk_account.h"
 
 /* A power failure has lost the rows of a snapshot, and the disk has no space to write them again. The store must still
@@ -164,6 +165,23 @@ TEST(snapshot_that_a_leader_cannot_write_again_does_not_stop_its_region)
     sim_disk_set_capacity(f->disk, 0); /* the default: plenty of space */
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
+    cluster_free(c);
+}
+
+/* Otherwise the last part would sync them all at once, and the log might have to wait for that. */
+TEST(large_parts_that_get_no_data_file_are_synced_one_by_one)
+{
+    /* one row, as in storage/chunk.h: its family, and the lengths of key and value as varints */
+    static const uint8_t part[5 + 1 + (512 << 10)] = { ENGINE_SESSIONS, 1, 0x80, 0x80, 0x20 };
+    struct cluster *c = cluster_of(237, /* stores */ 3, /* behind_max */ 20);
+    struct machine *m = leader(c);
+    struct region_snapshot_file file;
+    region_snapshot_file_init(&file, m->env, "/store", /* region */ 9, /* snapshot_id */ 1);
+    CHECK_EQ(region_snapshot_file_append(&file, m->store, &(struct storage_range){ .region = 9 },
+                                         bytes_from(part, sizeof part), /* last */ false, NULL),
+             ERR_OK);
+    CHECK(file.size > sizeof part && sim_disk_unsynced_bytes(m->disk) < sizeof part);
+    region_snapshot_file_free(&file);
     cluster_free(c);
 }
 

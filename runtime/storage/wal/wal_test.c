@@ -300,6 +300,48 @@ TEST(old_batches_of_a_recycled_segment_are_ignored)
     model_free(model);
 }
 
+TEST(a_freed_file_never_has_the_header_of_a_later_segment)
+{
+    for (uint64_t effect = 1, is_done = false; !is_done; effect++) {
+        struct model *model = model_new(3, FIXTURE_SEGMENT);
+        struct wal_segment_header header = { .number = 1 };
+        struct buf file = { 0 };
+        while (wal_segment(model->wal) < 3)
+            CHECK_EQ(write_one(model), ERR_OK);
+        CHECK_EQ(wal_free_oldest(model->wal, NULL), ERR_OK);
+        sim_disk_stop_at(model->disk, sim_disk_effects(model->disk) + effect);
+        is_done = wal_preallocate(model->wal, &(bool){ 0 }, NULL) == ERR_OK;
+        model_crash(model, SIM_CRASH_LOSE);
+        if (sim_disk_read_file(model->disk, "/wal/0000000000000001.free", &file) == ERR_OK)
+            CHECK_EQ(wal_format_take_segment_header(buf_bytes(&file), &header), ERR_OK);
+        CHECK_EQ(header.number, 1);
+        buf_free(&file);
+        model_free(model);
+    }
+}
+
+TEST(a_batch_that_a_replay_has_found_survives_a_power_cut)
+{
+    struct model *model = model_new(3, FIXTURE_SEGMENT);
+    sim_disk_plan_fault(model->disk, SIM_FAULT_SYNC, ".seg", /* nth */ 1);
+    CHECK_EQ(write_one(model), ERR_IO);
+    model_crash(model, SIM_CRASH_KILL);
+    CHECK_EQ(model->synced, 1);
+    model_crash(model, SIM_CRASH_LOSE);
+    model_free(model);
+}
+
+/* A sync of the log may have to wait for all unsynced bytes of its disk. */
+TEST(a_large_segment_is_synced_while_it_is_filled)
+{
+    struct model *model = model_new(3, /* segment_bytes */ 8 << 20);
+    sim_disk_stop_at(model->disk, sim_disk_effects(model->disk) + 100); /* after about 6 MiB */
+    CHECK_EQ(wal_preallocate(model->wal, &(bool){ 0 }, NULL), ERR_IO);
+    uint64_t unsynced = sim_disk_unsynced_bytes(model->disk);
+    CHECK(unsynced > 0 && unsynced <= 4 << 20);
+    model_free(model);
+}
+
 /* The log does not open if a segment belongs to another store, if a file name has the number of another segment, or if
  * the directory has a file that is no segment. */
 TEST(a_foreign_segment_is_refused)
