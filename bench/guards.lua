@@ -1,6 +1,7 @@
 -- Counts the false alarms of the shipped guards. Each seed runs one policy of examples/ for the 30 minutes of a trial, on a
 -- replay with failures, a new store and shifting load. Any harm that a guard finds would have rolled it back.
--- Callers are in random zones, so a rule may really take data away from them. Such alarms are printed, but are not false.
+-- Callers are in random zones, so a rule may really take data away from them. Such an alarm is printed, but is false only if
+-- all zones are in one area: there no placement costs a request the 20 ms that the guard allows.
 --
 --   luajit bench/guards.lua [LAST_SEED [FIRST_SEED]]      default: 200 and 1. Exits with 1 after a false alarm
 --
@@ -116,11 +117,16 @@ local function draw_failures(count)
   end
 end
 
+--- Returns the number of zones that an example needs. The first three are in one area.
+---@param text string
+---@return integer
+local function zones_of(text) return text:find 'syd' and 5 or text:find 'area' and 4 or 3 end
+
 ---@param path string
 ---@param text string  of the example
 ---@param scope_bytes number?
 local function write_capture(path, text, scope_bytes)
-  local zones = text:find 'syd' and 5 or text:find 'area' and 4 or 3
+  local zones = zones_of(text)
   local file, ends_ms = assert(io.open(path, 'w')), ENDS_MS + random(0, 95) * 900000
   local function line(kind, fields) file:write(('{"type":"%s",%s\n'):format(kind, json(fields):sub(2))) end
   local namespaces, prefixes = scopes_of(text)
@@ -145,6 +151,7 @@ end
 ---@param example string  its path
 ---@return string[] alarms
 ---@return integer accepted  proposals
+---@return boolean has_far_zones
 local function run(seed, example)
   local path, name, file = os.tmpname(), example:match '([%w_]+)%.lua$', assert(io.open(example))
   local text, is_rule = file:read '*a', example:find '/rules/'
@@ -161,7 +168,7 @@ local function run(seed, example)
   assert(report.guards and report.guards[1], report.error)
   for _, guard in ipairs(report.guards) do alarms[#alarms + 1] = guard.found or guard.error end
   c:close()
-  return alarms, accepted
+  return alarms, accepted, zones_of(text) > 3
 end
 
 local examples = {}
@@ -171,10 +178,10 @@ end
 local first, last, false_alarms, proposals = tonumber(arg[2] or 1), tonumber(arg[1] or 200), 0, 0
 for seed = first, last do
   local example = examples[seed % #examples + 1]
-  local alarms, accepted = run(seed, example)
+  local alarms, accepted, has_far_zones = run(seed, example)
   for _, text in ipairs(alarms) do
     print(('seed %d, %s: %s'):format(seed, example, text))
-    if not text:find ' ms instead of %d+ ms, because of rule' then false_alarms = false_alarms + 1 end
+    if not (has_far_zones and text:find ' ms instead of %d+ ms, because of rule') then false_alarms = false_alarms + 1 end
   end
   proposals = proposals + accepted
 end

@@ -126,4 +126,7 @@ async def cancelled_wait(s: Stage) -> None:
     await client.do("cancel", target=client.last_id)
     (await wait).expect("CANCELLED", "UNDETERMINED")
     await s.ns.delete("lock")
+    await s.ns.put("clock", "v", "--ttl", "1500ms")  # time for a surviving waiter to take the lock
+    await s.ns.until_gone("clock")
+    require("lock" not in await s.ns.rows(), "the cancelled wait has taken the lock")
     await client.do("lock", name="second", key="lock", ttl_ms=LONG_TTL_MS, wait=True)
