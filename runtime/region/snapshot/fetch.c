@@ -27,6 +27,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "base/u64.h"
 #include "region/lost_majority.h"
 #include "storage/disk_account.h"
 
@@ -411,12 +412,17 @@ static bool has_room_for_history(const struct region_fetch *f)
                                   3 * f->rows.len) == 0;
 }
 
-/* An installation that waits for room keeps its file, does not vote, and takes no later and smaller snapshot. */
+/* An installation that waits for room keeps its file, does not vote, and takes no later and smaller snapshot. That
+ * of a voter may borrow the room of large compactions, because its end frees the file. */
 static err_t check_room_for_rows(struct region_fetch *f, enum disk_use use)
 {
     const struct region_store *rs = f->rs;
-    uint64_t lacks = disk_account_lacks(storage_account(rs->store), rs->env, rs->config.path, use,
-                                        f->offer.file.row_bytes + 2 * f->rows.len);
+    const struct disk_account *a = storage_account(rs->store);
+    uint64_t bytes = f->offer.file.row_bytes + 2 * f->rows.len,
+             lacks = disk_account_lacks(a, rs->env, rs->config.path, use, bytes);
+    if (lacks > 0 && is_for_voter(&f->offer))
+        lacks = u64_min(lacks, disk_account_lacks(a, rs->env, rs->config.path, DISK_FOR_FILE,
+                                                  bytes + 2 * a->margin));
     return lacks == 0
                ? ERR_OK
                : err_set(&f->error, ERR_DISK_FULL,
