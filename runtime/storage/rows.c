@@ -218,6 +218,19 @@ static err_t row_writer_flush(struct row_writer *writer, struct err *e)
     return rc;
 }
 
+/* Tombstones that cannot be flushed would pause the engine, and then no file could be dropped any more. */
+static err_t flush_deletes(struct row_writer *writer, struct err *e)
+{
+    struct storage *store = writer->store;
+    uint64_t lacks = writer->rows == 0 ? 0
+                                       : disk_account_lacks(&store->account, store->env,
+                                                            store->db_path, DISK_FOR_FILE,
+                                                            store->ops->batch_bytes(writer->batch));
+    return lacks == 0 ? row_writer_flush(writer, e)
+                      : err_set(e, ERR_DISK_FULL, "the disk lacks %ju bytes to delete rows",
+                                (uintmax_t)lacks);
+}
+
 /* Deletes the next rows of a part. `from`: the key at which they begin; it is advanced. `*end`: the part has no more
  * rows. Each call opens its own scan, because one long scan would keep the engine from dropping old rows. */
 static err_t delete_some(struct row_writer *writer, const struct range_part *part, struct buf *from,
@@ -235,7 +248,7 @@ static err_t delete_some(struct row_writer *writer, const struct range_part *par
          n < rows_max && rc == ERR_OK && (more = ops->iter_next(iter, &key, &value)); n++) {
         ops->del(writer->batch, part->family, key);
         if (row_writer_added(writer, key.len))
-            rc = row_writer_flush(writer, e);
+            rc = flush_deletes(writer, e);
     }
     if (!more) {
         rc = ops->iter_error(iter, e);
@@ -249,7 +262,7 @@ static err_t delete_some(struct row_writer *writer, const struct range_part *par
     }
     ops->iter_close(iter);
     *end = !more;
-    return rc == ERR_OK ? row_writer_flush(writer, e) : rc;
+    return rc == ERR_OK ? flush_deletes(writer, e) : rc;
 }
 
 /* Deletes the parts in reverse order, so that the store can still start after a crash in the middle. The reason: the
