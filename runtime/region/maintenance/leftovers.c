@@ -46,7 +46,7 @@ void region_leftovers_tick(struct region_store *rs)
     uint64_t now = env_now(rs->env);
     if (l->began != 0)
         follow_compaction(l, rs->store, now);
-    if (!rs->stats.disk_full || engine->levels == 0 || now < l->not_before ||
+    if ((!rs->stats.disk_full && !l->has_compacted) || engine->levels == 0 || now < l->not_before ||
         storage_account(rs->store)->idle_looks < RESTING_LOOKS ||
         storage_compaction(rs->store).running || storage_keeps_old_rows(rs->store))
         return;
