@@ -14,10 +14,10 @@ add_layer(cli USES base import eventual txn assert backup recover env uv fields 
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 target_include_directories(cli_backup_restore_rows_test PRIVATE ${PROJECT_SOURCE_DIR}/client/testing)
 embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua dispatch.lua run.lua preview.lua comparison.lua forecast.lua forecast_text.lua latencies.lua limited.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua placement_wait.lua
-  app_tables.lua app_timers.lua switchover.lua redis_client.lua redis_import.lua redis_types.lua
-  redis_backlog.lua redis_cache.lua redis_compare.lua redis_copy.lua redis_diff.lua redis_diff_stream.lua redis_follow.lua
-  redis_libraries.lua redis_names.lua redis_run.lua redis_servers.lua redis_source.lua redis_surplus.lua redis_tasks.lua
-  redis_pending.lua redis_tracking.lua redis_verify.lua
+  app_tables.lua app_timers.lua switchover.lua import/redis_client.lua import/redis_import.lua import/redis_types.lua
+  import/redis_backlog.lua import/redis_cache.lua import/redis_compare.lua import/redis_copy.lua import/redis_diff.lua import/redis_diff_stream.lua import/redis_follow.lua
+  import/redis_libraries.lua import/redis_names.lua import/redis_run.lua import/redis_servers.lua import/redis_source.lua import/redis_surplus.lua import/redis_tasks.lua
+  import/redis_pending.lua import/redis_tracking.lua import/redis_verify.lua
   console_output.lua console_try.lua pager.lua
   repository/actions.lua repository/catalog.lua repository/contents.lua repository/hex.lua repository/key_files.lua repository/lock.lua
   repository/manifest.lua repository/native.lua repository/options.lua repository/place.lua repository/run.lua repository/schedule.lua

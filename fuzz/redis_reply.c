@@ -1,6 +1,6 @@
-/* The parser of `flotilla redis import` (cli/lua/redis_client.lua), run as a procedure. The input is what a server
- * sends; its first byte chooses the size of the pieces in which it arrives. That size must change neither the replies
- * nor why they end. */
+/* The parser of `flotilla redis import` (cli/lua/import/redis_client.lua), run as a procedure. The input is what a
+ * server sends; its first byte chooses the size of the pieces in which it arrives. That size must change neither the
+ * replies nor why they end. */
 #include "fuzz.h"
 
 #include "base/embed.h"

@@ -1,4 +1,4 @@
--- The parser of replies in cli/lua/redis_client.lua.
+-- The parser of replies in cli/lua/import/redis_client.lua.
 describe('the client of `flotilla redis import`', function()
   --- Returns the first reply in `text`, which arrives in pieces of `size` bytes; else nil and why there is none.
   local function parse(text, size)
@@ -10,7 +10,7 @@ describe('the client of `flotilla redis import`', function()
       at = at + size
       return text:sub(at - size, at - 1)
     end
-    local chunk = assert(loadfile 'cli/lua/redis_client.lua')
+    local chunk = assert(loadfile 'cli/lua/import/redis_client.lua')
     local client = setfenv(chunk, setmetatable({ require = function() return cli end }, { __index = _G }))().open('a:1', {})
     local ok, result = pcall(client.receive, client)
     if ok then return result end

@@ -1,10 +1,10 @@
 -- The decisions of `flotilla redis import`: when it trusts its source, what it copies next, and what it keeps of a list.
 local function load(name)
-  return setfenv(assert(loadfile('cli/lua/' .. name .. '.lua')), setmetatable({ require = load }, { __index = _G }))()
+  return setfenv(assert(loadfile('cli/lua/' .. name:gsub('%.', '/') .. '.lua')), setmetatable({ require = load }, { __index = _G }))()
 end
 
 describe('the source of `flotilla redis import`', function()
-  local source = load 'redis_source'
+  local source = load 'import.redis_source'
 
   local function state(changes, nodes)
     local fields = {
@@ -70,7 +70,7 @@ describe('the source of `flotilla redis import`', function()
 end)
 
 describe('the backlog of --follow', function()
-  local backlog = load 'redis_backlog'
+  local backlog = load 'import.redis_backlog'
 
   it('has a key once, in the order of the first changes, and again if it changes after it was taken', function()
     local b = backlog.new()
@@ -115,7 +115,7 @@ end)
 
 describe('the cache of --follow', function()
   it('makes room at the cost of keys that have not changed for a minute', function()
-    local cache = load('redis_cache').new()
+    local cache = load('import.redis_cache').new()
     local all = cache:room_for('a', 0)
     cache:put('a', { bytes = 1000 }, 0)
     assert.equal(all - 1000, cache:room_for('b', 90000))
@@ -128,7 +128,7 @@ end)
 describe('the part of a list that --follow keeps', function()
   local function kept(old_text, new_text)
     local old, new = { old_text:byte(1, -1) }, { new_text:byte(1, -1) }
-    local first, last, shift = load('redis_diff').common_run(old, new)
+    local first, last, shift = load('import.redis_diff').common_run(old, new)
     assert.equal(old_text:sub(first, last), new_text:sub(first + shift, last + shift))
     return old_text:sub(first, last)
   end
@@ -149,7 +149,7 @@ describe('the part of a list that --follow keeps', function()
 end)
 
 describe('a pending entry of `flotilla redis import`', function()
-  local pending = load 'redis_pending'
+  local pending = load 'import.redis_pending'
 
   it('keeps its idle time, and can be claimed at once after XNACK', function()
     local function idle_ms(row) return tonumber(table.concat(pending.claim('s', 'g', row), ' '):match 'IDLE (%S+)') end

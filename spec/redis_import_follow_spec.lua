@@ -72,11 +72,11 @@ describe('`flotilla redis import --follow`', function()
     end
     local modules, globals = { cli = cli, posix = posix, ['redis.glob'] = dofile 'lua/redis/glob.lua' }, setmetatable({}, { __index = _G })
     function globals.require(name)
-      modules[name] = modules[name] or setfenv(assert(loadfile('cli/lua/' .. name .. '.lua')), globals)()
+      modules[name] = modules[name] or setfenv(assert(loadfile('cli/lua/' .. name:gsub('%.', '/') .. '.lua')), globals)()
       return modules[name]
     end
-    globals.require('redis_names').BYTES_MAX = 13000 -- about 120 names
-    local client = globals.require 'redis_client'
+    globals.require('import.redis_names').BYTES_MAX = 13000 -- about 120 names
+    local client = globals.require 'import.redis_client'
     function client:send(words)
       local command = (self.address == 'new:1' and target or source)[words[1]]
       if self.is_subscribed and source.names[1] then table.insert(self.output, { 'message', '', source.names }) end
@@ -87,7 +87,7 @@ describe('`flotilla redis import --follow`', function()
     function client:receive() return table.remove(self.output, 1) end
     function client.parsed_bytes() return 0 end
     local given = { to = 'new:1', follow = true, yes = not answer, finish_file = 'f' }
-    return globals.require('redis_import').run(options or given, 'old:1'), said
+    return globals.require('import.redis_import').run(options or given, 'old:1'), said
   end
 
   --- Calls `act` before each call of a command.

@@ -1,4 +1,4 @@
--- cli/lua/redis_import.lua with a scripted source, for what tests/redis/import.sh cannot make a redis-server do.
+-- cli/lua/import/redis_import.lua with a scripted source, for what tests/redis/import.sh cannot make a redis-server do.
 describe('`flotilla redis import`', function()
   local EMPTY_TARGET = { ['SCAN 0'] = { '0', {} }, ['TIME nil'] = { '1', '0' }, ['SELECT 1'] = { error = 'ERR DB index is out of range' } }
 
@@ -15,19 +15,19 @@ describe('`flotilla redis import`', function()
     local modules = { cli = cli }
     local globals = setmetatable({}, { __index = _G })
     function globals.require(name)
-      modules[name] = modules[name] or setfenv(assert(loadfile('cli/lua/' .. name .. '.lua')), globals)()
+      modules[name] = modules[name] or setfenv(assert(loadfile('cli/lua/' .. name:gsub('%.', '/') .. '.lua')), globals)()
       return modules[name]
     end
-    globals.require 'redis_import'
-    function modules.redis_client:send(words)
+    globals.require 'import.redis_import'
+    modules['import.redis_client'].send = function(self, words)
       local is_target = self.address == 'new:1'
       local start = words[1] .. ' ' .. tostring(words[2])
       if is_target and not EMPTY_TARGET[start] then written[#written + 1] = table.concat(words, ' ') end
       local reply = is_target and ((own or {})[start] or EMPTY_TARGET[start] or '\nflotilla_version:1') or replies[words[1]]
       table.insert(self.output, reply or (words[1] == 'FUNCTION' or words[1] == 'CONFIG') and {} or 'OK')
     end
-    function modules.redis_client:receive() return table.remove(self.output, 1) end
-    local code = modules.redis_import.run({ to = 'new:1', match = match }, 'old:1')
+    modules['import.redis_client'].receive = function(self) return table.remove(self.output, 1) end
+    local code = modules['import.redis_import'].run({ to = 'new:1', match = match }, 'old:1')
     return written, warnings, code
   end
 

@@ -88,7 +88,7 @@ stop the writers and type "finish". It exits with 0 only if Redis was quiet duri
     'flotilla redis import 10.0.0.5:6379 --verify',
   },
   fields = {}, least = 1, most = 1, formats = true, connects = true,
-  run = function(_, given, words) return require('redis_import').run(given, words[1]) end,
+  run = function(_, given, words) return require('import.redis_import').run(given, words[1]) end,
 }
 
 commands.add {

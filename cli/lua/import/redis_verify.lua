@@ -1,10 +1,10 @@
 -- `flotilla redis import --verify`: compares all chosen keys and the libraries of functions, and changes nothing.
 
 local cli = require 'cli'
-local client = require 'redis_client'
-local compare = require 'redis_compare'
-local libraries = require 'redis_libraries'
-local surplus = require 'redis_surplus'
+local client = require 'import.redis_client'
+local compare = require 'import.redis_compare'
+local libraries = require 'import.redis_libraries'
+local surplus = require 'import.redis_surplus'
 
 local verify = {}
 

@@ -2,7 +2,7 @@
 --
 -- Redis has one set of libraries, and Flotilla one for each database.
 
-local client = require 'redis_client'
+local client = require 'import.redis_client'
 
 local quoted = client.quoted
 

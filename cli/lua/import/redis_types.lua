@@ -1,7 +1,7 @@
 -- How `flotilla redis import` copies a key of each type: in pages, with ordinary commands.
 
-local fields_of = require('redis_client').fields_of
-local pending = require 'redis_pending'
+local fields_of = require('import.redis_client').fields_of
+local pending = require 'import.redis_pending'
 
 ---@alias kv.RedisWords (string|integer)[]
 

@@ -4,13 +4,13 @@
 -- functions and notify-keyspace-events follow the keys, so the copying itself is not announced.
 
 local cli = require 'cli'
-local client = require 'redis_client'
-local copy = require 'redis_copy'
-local libraries = require 'redis_libraries'
-local runs = require 'redis_run'
-local servers = require 'redis_servers'
-local surplus = require 'redis_surplus'
-local verify = require 'redis_verify'
+local client = require 'import.redis_client'
+local copy = require 'import.redis_copy'
+local libraries = require 'import.redis_libraries'
+local runs = require 'import.redis_run'
+local servers = require 'import.redis_servers'
+local surplus = require 'import.redis_surplus'
+local verify = require 'import.redis_verify'
 
 local import = {}
 
@@ -33,7 +33,7 @@ local function check_options(given, address, login)
   if pattern:find '%[[^%]]*[\128-\255]%-[^%]]' or pattern:find '%[[^%]]*%-[\128-\255]' then
     cli.usage '--match: the ends of a range must be ASCII, because servers order other bytes differently. Use * or ? instead'
   end
-  if given.follow then require('redis_follow').check_options(given) end
+  if given.follow then require('import.redis_follow').check_options(given) end
 end
 
 --- Copies all chosen keys once. With --mirror it deletes the surplus.
@@ -79,7 +79,7 @@ end
 local function write(run, connect)
   local given, is_quiet = run.given, nil
   local code = cli.attempt(function()
-    if given.follow then is_quiet = require('redis_follow').run(run, connect) else copy_once(run) end
+    if given.follow then is_quiet = require('import.redis_follow').run(run, connect) else copy_once(run) end
     if is_quiet ~= false then libraries.copy_events(run) end
     local blocked = run:is_whole() and run:look().blocked or 0
     if blocked > 0 then

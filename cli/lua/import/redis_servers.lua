@@ -1,7 +1,7 @@
 -- The connections of `flotilla redis import`: finding the two servers, logging in, and checking what they are.
 
 local cli = require 'cli'
-local client = require 'redis_client'
+local client = require 'import.redis_client'
 
 local servers = {}
 

@@ -3,7 +3,7 @@
 -- A key is queued once, however often it changes. After a large key is copied it rests, so that it gets at most a fifth of
 -- the time even if it changes without a pause.
 
-local names = require 'redis_names'
+local names = require 'import.redis_names'
 
 local REST_FACTOR, REST_MS_MIN = 4, 1000
 local SHORT_PASS_MS = 2000

@@ -6,8 +6,8 @@
 -- it is whole. One that is refused, or expires on the way, then deletes nothing.
 
 local cli = require 'cli'
-local client = require 'redis_client'
-local types = require 'redis_types'
+local client = require 'import.redis_client'
+local types = require 'import.redis_types'
 
 local quoted = client.quoted
 

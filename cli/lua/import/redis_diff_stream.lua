@@ -3,8 +3,8 @@
 -- Entries never change, and new ones go to the end. So a large stream that is known to have been equal is compared from the target's
 -- last entry on, and in full only if its length or its first entry then shows a difference.
 
-local fields_of = require('redis_client').fields_of
-local pending = require 'redis_pending'
+local fields_of = require('import.redis_client').fields_of
+local pending = require 'import.redis_pending'
 
 --- Returns a text that sorts like an id. Its two numbers have 64 bits.
 ---@param id string

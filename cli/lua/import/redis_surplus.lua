@@ -5,10 +5,10 @@
 -- for a reason to doubt it.
 
 local cli = require 'cli'
-local client = require 'redis_client'
-local compare = require 'redis_compare'
-local names = require 'redis_names'
-local source = require 'redis_source'
+local client = require 'import.redis_client'
+local compare = require 'import.redis_compare'
+local names = require 'import.redis_names'
+local source = require 'import.redis_source'
 
 local surplus = {}
 

@@ -7,18 +7,18 @@
 -- A key leaves the backlog before it is read, so a later write brings it back. Tracking names no database, so a key is
 -- compared in each. It does not report consumer groups and functions, so the last step compares those of all streams.
 
-local backlog = require 'redis_backlog'
-local cache = require 'redis_cache'
+local backlog = require 'import.redis_backlog'
+local cache = require 'import.redis_cache'
 local cli = require 'cli'
-local client = require 'redis_client'
-local compare = require 'redis_compare'
-local copy = require 'redis_copy'
-local libraries = require 'redis_libraries'
-local names = require 'redis_names'
+local client = require 'import.redis_client'
+local compare = require 'import.redis_compare'
+local copy = require 'import.redis_copy'
+local libraries = require 'import.redis_libraries'
+local names = require 'import.redis_names'
 local posix = require 'posix'
-local source = require 'redis_source'
-local surplus = require 'redis_surplus'
-local tracking = require 'redis_tracking'
+local source = require 'import.redis_source'
+local surplus = require 'import.redis_surplus'
+local tracking = require 'import.redis_tracking'
 
 local follow = {}
 

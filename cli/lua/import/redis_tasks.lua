@@ -1,7 +1,7 @@
 -- Runs a function for many keys at once. Each reads like blocking code, but the commands of all share one pipeline for
 -- each server, so a batch costs as many round trips as its slowest key.
 
-local client = require 'redis_client'
+local client = require 'import.redis_client'
 
 local tasks = {}
 

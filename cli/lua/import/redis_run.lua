@@ -1,10 +1,10 @@
 -- The state that the parts of `flotilla redis import` share: two servers, the chosen keys, and what has been done.
 
 local cli = require 'cli'
-local client = require 'redis_client'
-local names = require 'redis_names'
-local servers = require 'redis_servers'
-local source = require 'redis_source'
+local client = require 'import.redis_client'
+local names = require 'import.redis_names'
+local servers = require 'import.redis_servers'
+local source = require 'import.redis_source'
 
 local FAILED = 3
 local SCAN_KEYS = 2000

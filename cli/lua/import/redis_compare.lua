@@ -1,11 +1,11 @@
 -- Compares keys of the selected databases, and may patch those of the target. Small keys are compared in batches. A large
 -- one is compared alone, after the others, and with larger pages.
 
-local client = require 'redis_client'
-local diff = require 'redis_diff'
-local diff_stream = require 'redis_diff_stream'
-local source = require 'redis_source'
-local tasks = require 'redis_tasks'
+local client = require 'import.redis_client'
+local diff = require 'import.redis_diff'
+local diff_stream = require 'import.redis_diff_stream'
+local source = require 'import.redis_source'
+local tasks = require 'import.redis_tasks'
 
 local compare = { TOLERANCE_MS = 1000 } -- of expiry: the two servers have different clocks
 

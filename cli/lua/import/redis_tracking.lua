@@ -3,7 +3,7 @@
 -- The connection redirects the messages to itself. So they cannot end unnoticed, as they do when a second connection closes.
 
 local cli = require 'cli'
-local client = require 'redis_client'
+local client = require 'import.redis_client'
 local glob = require 'redis.glob'
 
 local FAILED = 3
