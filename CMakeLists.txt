@@ -32,6 +32,8 @@ if(NOT PROJECT_IS_TOP_LEVEL)
 endif()
 
 add_subdirectory(runtime/base)
+add_subdirectory(runtime/model)
+add_subdirectory(runtime/sharing)
 add_subdirectory(runtime/assert)
 add_subdirectory(runtime/env)
 add_subdirectory(runtime/uv)

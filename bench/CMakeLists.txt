@@ -1,6 +1,6 @@
 # Benchmarks against comparable systems (make bench; docs/benchmarks.md). Only the release build gives valid results.
 add_executable(storage_bench programs/storage_bench.c programs/storage_ours.c programs/storage_rocks.c)
-foreach(below base env raft storage uv)
+foreach(below base model env raft storage uv)
   get_target_property(face layer_${below} FACES)
   target_include_directories(storage_bench PRIVATE ${face})
 endforeach()
@@ -47,7 +47,7 @@ endforeach()
 target_link_libraries(net_floor PRIVATE layer_net layer_uv)
 
 add_executable(script_bench programs/script_bench.c)
-foreach(below base env pd script uv)
+foreach(below base model sharing env pd script uv)
   get_target_property(face layer_${below} FACES)
   target_include_directories(script_bench PRIVATE ${face})
 endforeach()
@@ -71,7 +71,7 @@ target_link_libraries(route_bench PRIVATE layer_catalog layer_uv Threads::Thread
 
 # Moving a region's rows on RocksDB while another region applies entries.
 add_executable(rows_bench programs/rows_bench.c)
-foreach(below base env raft storage uv)
+foreach(below base model env raft storage uv)
   get_target_property(face layer_${below} FACES)
   target_include_directories(rows_bench PRIVATE ${face})
 endforeach()
@@ -80,7 +80,7 @@ target_link_libraries(rows_bench PRIVATE layer_storage layer_uv Threads::Threads
 # The placement driver of a large cluster, in memory.
 add_executable(pd_bench programs/pd_bench.c ../runtime/node/monitoring/region_health.c)
 target_include_directories(pd_bench PRIVATE ../runtime/node/monitoring)
-foreach(below base env raft mvcc catalog storage region pd script sim_world)
+foreach(below base model sharing env raft mvcc catalog storage region pd script sim_world)
   get_target_property(face layer_${below} FACES)
   target_include_directories(pd_bench PRIVATE ${face})
 endforeach()
@@ -96,7 +96,7 @@ target_link_libraries(day_bench PRIVATE layer_node)
 
 # Signed assertions, compared with signature checks alone.
 add_executable(assertion_bench programs/assertion_bench.c)
-foreach(below base assert client)
+foreach(below base model assert client)
   get_target_property(face layer_${below} FACES)
   target_include_directories(assertion_bench PRIVATE ${face})
 endforeach()

@@ -1,7 +1,7 @@
 # The program `flotilla`: commands over libflotilla, and a node.
 include(GNUInstallDirs)
 add_subdirectory(import)
-add_layer(cli USES base import eventual txn assert backup recover env uv fields proto decode client client_assertion net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
+add_layer(cli USES base model sharing import eventual txn assert backup recover env uv fields proto decode client client_assertion net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
   LINKS PkgConfig::libedit PkgConfig::libsodium PkgConfig::libzstd
   FACE cli.h
   SOURCES run.c fork_tied.c primitives.c primitives_data.c primitives_process.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c

@@ -8,7 +8,7 @@
 
 #include "assert/assertion_json.h"
 #include "assert/assertion_key.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "base/value_json.h"
 #include "base/value_msgpack.h"
 #include "data/expiry.h"

@@ -9,7 +9,7 @@ list(APPEND sources txn.c txn_read.c txn_commit.c lease.c keeper.c procedure.c t
 # Blocking calls for event loops.
 list(APPEND sources task.c fiber.c)
 set_source_files_properties(handle.c PROPERTIES COMPILE_DEFINITIONS FLOTILLA_VERSION="${PROJECT_VERSION}")
-add_layer(client USES base fields net TEST_USES proto decode tls TEST_LINKS PkgConfig::openssl
+add_layer(client USES base model sharing fields net TEST_USES proto decode tls TEST_LINKS PkgConfig::openssl
   FACE console.h call.h host.h client_int.h fiber.h # the last three for sim/cluster
   SOURCES ${sources}
   TESTS marks_test.c snapshot_test.c watch_test.c error_test.c batch_test.c servers_test.c one_cluster_test.c regions_test.c client_test.c servers_failover_test.c retry_test.c exactly_once_test.c procedure_test.c kv_stamp_test.c route_test.c queue_test.c window_test.c task_test.c message_test.c message_seeded_test.c wire_seeded_test.c nomem_test.c tls_test.c)
@@ -30,7 +30,8 @@ endforeach()
 add_library(libflotilla SHARED $<TARGET_OBJECTS:layer_client>)
 target_include_directories(libflotilla
   INTERFACE $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
-target_link_libraries(libflotilla PRIVATE $<BUILD_INTERFACE:layer_net> $<BUILD_INTERFACE:layer_base>)
+target_link_libraries(libflotilla PRIVATE $<BUILD_INTERFACE:layer_net> $<BUILD_INTERFACE:layer_model>
+  $<BUILD_INTERFACE:layer_sharing> $<BUILD_INTERFACE:layer_base>)
 target_link_options(libflotilla PRIVATE -Wl,--exclude-libs,ALL -Wl,--as-needed
   -Wl,-z,nodelete) # the thread that renews leases may still run when a binding unloads the library
 set_target_properties(libflotilla PROPERTIES OUTPUT_NAME flotilla EXPORT_NAME flotilla

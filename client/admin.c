@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/mode.h"
+#include "model/mode.h"
 #include "console.h"
 #include "fields/adminpb.h"
 #include "fields/pdpb.h"

@@ -21,7 +21,7 @@
 
 #include <netdb.h>
 
-#include "base/fair.h"
+#include "sharing/fair.h"
 #include "base/list.h"
 #include "base/pb.h"
 #include "base/prng.h"

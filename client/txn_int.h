@@ -9,7 +9,7 @@
 
 #include "base/arena.h"
 #include "base/map.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "client_int.h"
 #include "flotilla/txn.h"
 

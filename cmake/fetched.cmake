@@ -1,7 +1,7 @@
 # Flotilla inside another CMake project, by FetchContent or add_subdirectory: its client libraries alone, under the names
 # that they have after find_package(flotilla). docs/reference/c-client.md shows how.
 include(GNUInstallDirs)
-foreach(dir runtime/base runtime/assert runtime/env proto runtime/net client)
+foreach(dir runtime/base runtime/model runtime/sharing runtime/assert runtime/env proto runtime/net client)
   add_subdirectory(${dir} EXCLUDE_FROM_ALL)
 endforeach()
 

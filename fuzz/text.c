@@ -6,7 +6,7 @@
 #include "base/codec.h"
 #include "base/hex.h"
 #include "base/logger.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "base/nearest.h"
 #include "base/units.h"
 #include "base/utf8.h"

@@ -12,7 +12,7 @@ local SOURCES = {
   'lua/redis/functions.lua', 'lua/redis/library.lua', 'lua/redis/questions.lua',
   'lua/redis/packed.lua', 'lua/app/tables/schema.lua', 'lua/app/jobs/record.lua', 'lua/app/procedures/job.lua',
   'runtime/txn/draft_trace.h', 'runtime/node/monitoring/day.h',
-  'runtime/assert/assertion.h', 'runtime/base/mode.h', 'runtime/base/password.h', 'runtime/base/txn_wire.h',
+  'runtime/assert/assertion.h', 'runtime/model/mode.h', 'runtime/base/password.h', 'runtime/model/txn_wire.h',
   'runtime/config/config.h', 'runtime/net/frame.h', 'runtime/node/buckets/sharding.h', 'runtime/node/http/data_request.c',
   'runtime/node/http/http_int.h', 'runtime/base/value.h', 'runtime/node/redis/resp.h',
   'runtime/node/redis/census.c', 'runtime/node/redis/events.c', 'runtime/node/redis/trace.c', 'runtime/node/redis/pubsub.c',
@@ -23,7 +23,7 @@ local SOURCES = {
   'runtime/script/merge.h', 'runtime/script/policy/sources.h', 'runtime/script/shard.c', 'runtime/script/shard.h',
   'runtime/storage/apply/command.h', 'runtime/storage/layout.h', 'runtime/storage/apply/namespaces.h', 'runtime/txn/draft.h',
   'runtime/txn/row.h', 'runtime/txn/step.h', 'runtime/txn/limits.h', 'runtime/storage/apply/results.h',
-  'runtime/storage/apply/sessions.h', 'runtime/storage/apply/sessions.c', 'client/client_int.h', 'runtime/base/tally.h',
+  'runtime/storage/apply/sessions.h', 'runtime/storage/apply/sessions.c', 'client/client_int.h', 'runtime/sharing/tally.h',
   'runtime/pd/records/quotas.c', 'lua/lib/quotas/files.lua',
 }
 

@@ -27,7 +27,7 @@ local stages = {
 -- Pairs { part of a path, stage }. A function has the stage of the first pair that matches the path of its source file.
 local layers = {
   { 'runtime/base/pb', 'protobuf' }, { 'proto/', 'protobuf' }, { 'runtime/base/hlc', 'raft' },
-  { 'runtime/base/', 'memory' },
+  { 'runtime/base/', 'memory' }, { 'runtime/model/', 'memory' }, { 'runtime/sharing/', 'memory' },
   { 'runtime/net/', 'network' }, { 'runtime/uv/', 'network' }, { 'runtime/env/', 'network' },
   { 'runtime/node/', 'requests' }, { 'runtime/raft/', 'raft' }, { 'runtime/region/', 'raft' },
   { 'runtime/storage/wal', 'log' }, { 'runtime/storage/wal/wal_index', 'log' }, { 'runtime/storage/', 'engine' },

@@ -15,7 +15,7 @@ say() {
     findings=$((findings + 1))
 }
 
-layers="base env wire raft storage region net pd migrate script node sim_world"
+layers="base model sharing env wire raft storage region net pd migrate script node sim_world"
 # functions that a layer may use only through env
 system_functions='^(open|openat|creat|read|pread|pread64|write|pwrite|pwrite64|pwritev|pwritev64|fsync|fdatasync|rename|unlink|mkdir|opendir|socket|connect|accept|bind|listen|send|recv|sendto|recvfrom|time|gettimeofday|clock_gettime|nanosleep|usleep|sleep|rand|random|srand|getrandom|arc4random|pthread_create|pthread_mutex_lock|pthread_cond_wait|fork|poll|select|epoll_wait|signal|sigaction)$'
 

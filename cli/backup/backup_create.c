@@ -26,7 +26,7 @@
 #include "backup_settings.h"
 #include "base/codec.h"
 #include "base/container.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "base/must.h"
 #include "client/call.h"
 #include "decode/message.h"

@@ -35,7 +35,7 @@ struct backup_confirmed {
 };
 /* Call it after the last rows. */
 struct backup_confirmed backup_fetch_confirmed(const struct backup_fetch *f);
-/* Returns true if a restore has locked a namespace (base/restore_mark.h), which so has only a part of its rows. */
+/* Returns true if a restore has locked a namespace (model/restore_mark.h), which so has only a part of its rows. */
 bool backup_fetch_is_half_restored(const struct backup_fetch *f);
 
 struct cli;

@@ -1,7 +1,7 @@
 /* Shared by the commands that read and write backups. */
 #pragma once
 
-#include "base/restore_mark.h"
+#include "model/restore_mark.h"
 #include "base/value.h"
 #include "backup/file.h"
 #include "cli.h"

@@ -1,6 +1,6 @@
 #include "backup_live.h"
 
-#include "base/mode.h"
+#include "model/mode.h"
 #include "txn/row.h"
 
 static bool is_txn(const struct backup_head *head, uint32_t id)

@@ -7,7 +7,7 @@
 #include <time.h>
 
 #include "admin.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "base/must.h"
 #include "progress.h"
 

@@ -4,8 +4,8 @@
 
 #include "backup_chain.h"
 #include "backup_moment.h"
-#include "base/late_slots.h"
-#include "base/mode.h"
+#include "model/late_slots.h"
+#include "model/mode.h"
 #include "base/must.h"
 #include "repository/repository.h"
 

@@ -1,11 +1,11 @@
-/* Restores a hash or assertion namespace into one with other buckets or slots (base/slots.h), or into late slots.
+/* Restores a hash or assertion namespace into one with other buckets or slots (model/slots.h), or into late slots.
  *
  *   a row of a hash namespace  -->  the same row in another slot
  *   an assertion               -->  the same, and its index rows
  *   an index row               -->  nothing: it lacks the subject or the predicate, which choose its slot */
 #include "assert/assertion_row.h"
 #include "base/codec.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "restore_int.h"
 
 static bool is_for_assertions(const struct target *t)

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "backup_chain.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "script/shard.h"
 #include "progress.h"
 

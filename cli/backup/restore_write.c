@@ -9,7 +9,7 @@
 #include "backup/change.h"
 #include "backup_moment.h"
 #include "base/hlc.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "base/must.h"
 #include "restore_int.h"
 

@@ -1,7 +1,7 @@
 #include "expiry.h"
 
 #include "base/duration.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "base/units.h"
 #include "progress.h"
 

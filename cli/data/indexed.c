@@ -4,7 +4,7 @@
 
 #include "base/msgpack.h"
 #include "base/must.h"
-#include "base/table_keys.h"
+#include "model/table_keys.h"
 #include "client/call.h"
 
 static const char states[] = TABLE_KEYS_STATES;

@@ -1,4 +1,4 @@
-/* The keys of a namespace that belong to tables with indexes (base/table_keys.h). A plain write of such a key would
+/* The keys of a namespace that belong to tables with indexes (model/table_keys.h). A plain write of such a key would
  * leave the table's rows and indexes in disagreement. The stores refuse it too, but key by key, and only if the app is
  * strict (script/app_settings.h). */
 #pragma once

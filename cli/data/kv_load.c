@@ -24,7 +24,7 @@
 #include <unistd.h>
 
 #include "base/must.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "expiry.h"
 #include "import/import.h"
 #include "indexed.h"

@@ -7,9 +7,9 @@
 
 #include "backup/change.h"
 #include "base/codec.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "base/must.h"
-#include "base/restore_mark.h"
+#include "model/restore_mark.h"
 #include "client/call.h"
 #include "decode/bridge.h"
 #include "eventual/row.h"

@@ -3,7 +3,7 @@
 #include "backup/change.h"
 #include "base/array.h"
 #include "base/codec.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "base/must.h"
 #include "node/record.h"
 #include "txn/row.h"

@@ -3,7 +3,7 @@
 #include <assert.h>
 
 #include "base/codec.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 
 /* the byte after the slot in the keys of each index */
 static const uint8_t kinds[ASSERTION_INDEXES] = { 's', 'p' };

@@ -4,7 +4,7 @@
  *   raw         slot | 's' | subject | 0 | ~stamp u64 | id    ->  nothing                  newest first
  *   raw         slot | 'p' | predicate | 0 | ~stamp u64 | id  ->  nothing                  newest first
  *
- * Numbers are big-endian. The slot (base/slots.h) is a part of a bucket (in requests: a shard). It depends on the
+ * Numbers are big-endian. The slot (model/slots.h) is a part of a bucket (in requests: a shard). It depends on the
  * subject or, if the namespace has a shard function, on the text that the function returns. All rows of an assertion
  * are in one slot, so one region has them, and one log entry writes them. A 0 byte ends the subject or predicate,
  * which cannot contain one. So a search for "a" does not find "a:b". The id distinguishes rows with equal stamps.
@@ -16,7 +16,7 @@
 #pragma once
 
 #include "assert/assertion.h"
-#include "base/mode.h"
+#include "model/mode.h"
 
 enum { ASSERTION_BUCKETS_MAX = MODE_ASSERTION_SLOTS_MAX };
 enum assertion_index { ASSERTION_BY_SUBJECT, ASSERTION_BY_PREDICATE, ASSERTION_INDEXES };

@@ -10,16 +10,13 @@ add_layer(base
     buf.h
     codec.h
     container.h
-    contention.h
     crc32c.h
     decimal.h
     digest.h
     duration.h
     embed.h
     err.h
-    fair.h
     fiber.h
-    forecast.h
     heap.h
     hex.h
     histogram.h
@@ -30,29 +27,20 @@ add_layer(base
     list.h
     logger.h
     map.h
-    mode.h
     msgpack.h
     must.h
     name_list.h
     nearest.h
     password.h
     pb.h
-    pool.h
     prefetch.h
     prng.h
-    quota.h
     quoted.h
     quotes.h
-    restore_mark.h
     sha256.h
     sign.h
     slab.h
-    slots.h late_slots.h
-    table_keys.h
-    tally.h
     test.h
-    tso.h
-    txn_wire.h
     u64.h
     units.h amount.h
     utf8.h
@@ -65,7 +53,6 @@ add_layer(base
     crc32c.c
     digest.c
     err.c
-    fair.c
     fiber.c
     heap.c
     hex.c
@@ -76,21 +63,15 @@ add_layer(base
     keys.c
     logger.c
     map.c
-    mode.c
     msgpack.c
     nearest.c
     password.c
     pb.c
-    pool.c
     prng.c
-    quota.c
     quoted.c
     sha256.c
     sign.c
     slab.c
-    slots.c late_slots.c
-    tally.c
-    tso_allocator.c
     units.c amount.c
     utf8.c
     value.c
@@ -104,7 +85,6 @@ add_layer(base
     crc32c_test.c
     digest_test.c
     err_test.c
-    fair_test.c
     heap_test.c
     hex_test.c
     histogram_test.c
@@ -116,22 +96,16 @@ add_layer(base
     logger_test.c
     map_hash_test.c
     map_test.c
-    mode_test.c
     msgpack_test.c
     must_test.c
     name_list_test.c
     nearest_test.c
     password_test.c
     pb_test.c
-    pool_test.c
     prng_test.c
-    quota_test.c
     quoted_test.c
     sign_test.c
     slab_test.c
-    slots_test.c
-    tally_test.c
-    tso_allocator_test.c
     units_test.c
     utf8_test.c
     value_test.c)

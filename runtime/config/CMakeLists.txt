@@ -1,5 +1,5 @@
 # A node's configuration: the schema of its options, and files that are checked against it.
-add_layer(config USES base env pd script TEST_USES uv
+add_layer(config USES base model sharing env pd script TEST_USES uv
   FACE budget.h cgroup.h config.h founding.h labels.h load.h machine.h
   SOURCES budget.c cgroup.c config.c founding.c labels.c lines.c load.c machine.c overrides.c schema_check.c
   TESTS cgroup_test.c config_test.c lines_test.c load_test.c machine_test.c overrides_test.c schema_check_test.c)

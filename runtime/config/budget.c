@@ -1,7 +1,7 @@
 /* Divides the memory and the file descriptors that the node may use among its parts. */
 #include "config/budget.h"
 
-#include "base/pool.h"
+#include "sharing/pool.h"
 
 #define MIB(n) ((uint64_t)(n) << 20)
 

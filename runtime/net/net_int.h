@@ -13,7 +13,7 @@
 
 #include "base/codec.h"
 #include "base/list.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "base/slab.h"
 #include "net/frame.h"
 #include "net/rpc.h"
@@ -240,7 +240,7 @@ void net_server_remove_conn(struct net_conn *c);
 /* Returns true if too many requests are running, or too many slabs are in use. This limits the memory that
  * inflight_bytes_max does not include. */
 bool net_server_is_crowded(const struct net_server *s);
-/* Counts the client for the user `name`. At connections_max it uses the reserve (base/pool.h), or replaces the
+/* Counts the client for the user `name`. At connections_max it uses the reserve (sharing/pool.h), or replaces the
  * client that has been idle for the longest time. False: there is no room, and nothing has changed. */
 bool net_server_take_place(struct net_conn *c, const char *name);
 void net_server_leave_place(struct net_conn *c);

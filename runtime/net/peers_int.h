@@ -12,7 +12,7 @@
 #pragma once
 
 #include "base/map.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "envelope.h"
 #include "net/frame.h"
 #include "net/peers.h"

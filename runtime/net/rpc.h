@@ -77,11 +77,11 @@ struct net_request {
 
 struct net_limits {
     uint32_t frame_max; /* bytes of a frame after hello; before hello the limit is 4 KiB */
-    /* Number of clients. Users with few get a reserve on top (base/pool.h). Otherwise a further client replaces an
+    /* Number of clients. Users with few get a reserve on top (sharing/pool.h). Otherwise a further client replaces an
      * idle one of its user, or of a user who has more, or is refused. Stores are not counted. */
     uint32_t connections_max;
     /* Running requests of one connection. Above this the server stops reading from a client. A store
-     * gets a reserve on top (base/pool.h), and then SERVER_IS_BUSY. */
+     * gets a reserve on top (sharing/pool.h), and then SERVER_IS_BUSY. */
     uint32_t inflight_max;
     /* Memory for the requests and responses of all connections, in bytes.
      * - If the bodies of the running requests alone fill it, a new request gets SERVER_IS_BUSY.

@@ -1,5 +1,5 @@
 # A node: handlers over the region, metrics, HTTP, console, and the process around them.
-add_layer(node USES base backup assert eventual txn env fields proto decode raft mvcc catalog storage net region pd migrate script config tls uv
+add_layer(node USES base model sharing backup assert eventual txn env fields proto decode raft mvcc catalog storage net region pd migrate script config tls uv
   LINKS PkgConfig::libmicrohttpd PkgConfig::libzstd
   FACE bare.h cgroup.h command.h evidence.h machine.h main.h node.h console.h http/record.h http/sim_http.h monitoring/day.h monitoring/heat.h
   SOURCES allocator.c ballast.c bare.c calls.c cgroup.c console.c empty.c evidence.c handover.c init.c leader_call.c machine.c main.c namespaces.c node.c pd_requests.c periodic.c serve.c

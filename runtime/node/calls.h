@@ -9,7 +9,7 @@
 
 #include "base/buf.h"
 #include "base/histogram.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "env/env.h"
 #include "method.h"
 #include "net/effect.h"

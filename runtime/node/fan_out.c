@@ -7,7 +7,7 @@
 #include "base/array.h"
 #include "base/container.h"
 #include "base/duration.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "base/must.h"
 #include "cluster/other_stores.h"
 #include "node_int.h"

@@ -1,5 +1,5 @@
 /* Runs a batch of items on the stores that lead their regions. An item is, for example, an assertion to append, a
- * key to write, or a slot to scan (base/slots.h).
+ * key to write, or a slot to scan (model/slots.h).
  *
  *   items --by region--> part: the items of one region --> runs here, if this store leads the region
  *     ^                                              '--> else a call to the store that leads it
@@ -14,7 +14,7 @@
 #pragma once
 
 #include "base/list.h"
-#include "base/slots.h"
+#include "model/slots.h"
 #include "leader_call.h"
 #include "env/env.h"
 
@@ -68,7 +68,7 @@ struct fan_out {
     struct node *node;
     uint32_t ns;
     struct slots slots; /* of the namespace */
-    unsigned late_bits; /* slots.bits if these are late slots (base/late_slots.h), else 0 */
+    unsigned late_bits; /* slots.bits if these are late slots (model/late_slots.h), else 0 */
     /* For slots that may be divided among regions: an item runs in the region that has this key of its slot.
      * Borrowed. Data NULL: an item needs its whole slot. */
     struct bytes at;

@@ -51,7 +51,7 @@ struct pd_metadata {
     size_t namespace_count;
     const struct storage_namespace **named; /* all but the dropped ones whose names are free */
     size_t named_count;
-    uint32_t *locked; /* the ids of the namespaces that have a lock (base/restore_mark.h) */
+    uint32_t *locked; /* the ids of the namespaces that have a lock (model/restore_mark.h) */
     size_t locked_count;
     struct pd_users users;
     bool users_known; /* false: the list of users has not been received yet */

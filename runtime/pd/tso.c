@@ -9,7 +9,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "codec.h"
-#include "base/tso.h"
+#include "model/tso.h"
 
 /* time limit for saving a window, and for a proof of leadership */
 #define TIMEOUT_NS UINT64_C(5000000000)

@@ -11,7 +11,7 @@
  * still leads, like a ReadIndex.
  *
  * 1. Every timestamp is below a window that is committed, and a new leader starts from the window of the former one. So
- *    timestamps grow, even if nodes restart, the leader changes or a wall clock is set back (base/tso.h).
+ *    timestamps grow, even if nodes restart, the leader changes or a wall clock is set back (model/tso.h).
  * 2. A request gets timestamps only after a barrier that has begun after the request. So if a new leader has already
  *    given timestamps, the former one, which may still have a window, gives none to later requests. */
 #pragma once

@@ -4,7 +4,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/test.h"
-#include "base/tso.h"
+#include "model/tso.h"
 #include "region/meta.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"

@@ -4,7 +4,7 @@ list(FILTER lua_files EXCLUDE REGEX "^(types|eventual|redis|app)/")
 file(GLOB_RECURSE app_files RELATIVE ${CMAKE_SOURCE_DIR}/lua/app CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/lua/app/*.lua)
 file(GLOB redis_files RELATIVE ${CMAKE_SOURCE_DIR}/lua CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/lua/redis/*.lua)
 file(GLOB merge_functions RELATIVE ${CMAKE_SOURCE_DIR}/lua/eventual CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/lua/eventual/*.lua)
-add_layer(script USES base env pd txn LINKS PkgConfig::luajit PkgConfig::openssl m
+add_layer(script USES base model sharing env pd txn LINKS PkgConfig::luajit PkgConfig::openssl m
   TEST_LINKS PkgConfig::luajit
   TEST_USES sim_world uv
   FACE app/app.h app/app_settings.h sandbox/direct_call.h program.h console/render.h console/verb.h periodic.h policy/report.h script.h stop.h merge.h shard.h policy/why.h policy/flaws.h app/declared.h

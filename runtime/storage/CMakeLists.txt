@@ -1,5 +1,5 @@
 # The engine interface with its two engines, and the store that uses it: write-ahead log, layout, commands.
-add_layer(storage USES base eventual txn backup env fields proto raft mvcc
+add_layer(storage USES base model eventual txn backup env fields proto raft mvcc
   LINKS PkgConfig::rocksdb
   GROUPS apply changes damage store
   FACE changes/changes.h apply/apps.h apply/namespaces.h checksum.h damage/damage.h damage/waiting.h ident.h start_history.h engine/engine.h engine/engine_fault.h engine/engine_mem.h apply/command.h store/store.h store/retention.h disk_account.h log.h state.h rows.h data_files.h size.h backup.h history.h
@@ -17,7 +17,7 @@ add_layer(storage USES base eventual txn backup env fields proto raft mvcc
         store/store_test.c store/store_regions_test.c store/store_trap_test.c store/retention_test.c store/store_state_test.c store/store_split_test.c rows_test.c data_files_test.c data_files_crash_test.c store/store_erase_test.c damage/holes_test.c damage/salvage_test.c damage/salvage_rocks_test.c backup_test.c system_test.c system_threads_test.c store/store_cas_test.c store/store_eventual_test.c store/store_crash_test.c store/store_durable_test.c store/store_fault_test.c store/store_shortage_test.c store/store_threads_test.c store/store_rocks_test.c)
 
 # A store without a node, for the tests of this and other layers. Who links it sees its headers.
-add_layer(storage_testing USES base eventual txn backup env fields proto raft mvcc storage
+add_layer(storage_testing USES base model eventual txn backup env fields proto raft mvcc storage
   LINKS Threads::Threads
   FACE testing/solo.h testing/digest.h
   SOURCES testing/solo.c testing/digest.c)

@@ -6,7 +6,7 @@
  * these may write. All checks see the rows as they were before the step's writes, and after overdue values expired. */
 #pragma once
 
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "txn/row.h"
 
 enum {

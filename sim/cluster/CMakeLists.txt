@@ -1,5 +1,5 @@
 # Complete nodes in virtual time: machines, clients, faults, verdicts. Uses node and everything below it.
-add_layer(sim_cluster USES assert backup recover base env fields proto decode net client raft mvcc catalog txn storage region pd config node sim_world sim_check sim_invariants sim_process sim_txn sim_storm
+add_layer(sim_cluster USES assert backup recover base model sharing env fields proto decode net client raft mvcc catalog txn storage region pd config node sim_world sim_check sim_invariants sim_process sim_txn sim_storm
   GROUPS faults loads tests
   FACE caller.h faults/disaster.h loads/side.h seeds.h run.h faults/nemesis.h faults/admin.h replicas.h loads/workload.h cluster.h client.h values.h
   SOURCES client.c library.c message.c cluster.c first_config.c lost_changes.c loads/workload.c loads/record.c loads/oracle.c faults/admin.c faults/nemesis.c faults/nemesis_kinds.c replicas.c run.c seeds.c

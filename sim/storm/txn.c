@@ -10,7 +10,7 @@
 
 #include "base/container.h"
 #include "base/hlc.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "base/value.h"

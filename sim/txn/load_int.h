@@ -7,7 +7,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/pb.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "decode/message.h"
 #include "fields/kvrpc.h"
 #include "net/method.h"

@@ -73,7 +73,7 @@ class Numbers(unittest.TestCase):
     def test_kinds_of_checks_writes_and_events(self) -> None:
         for name in ['txn_check', 'txn_write', 'watch_event']:
             kind = name.split('_')[1]
-            in_c = enum('runtime/base/txn_wire.h', f'{name}_kind', f'{name.upper()}_')
+            in_c = enum('runtime/model/txn_wire.h', f'{name}_kind', f'{name.upper()}_')
             self.assertGreaterEqual(len(in_c), 3)
             self.assertEqual(
                 enum('proto/wirepb.proto', f'{kind.title()}Kind', f'{kind.upper()}_KIND_'),

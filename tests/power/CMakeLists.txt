@@ -1,6 +1,6 @@
 # A store with real power cuts and failing syncs (tests/power/powercut.sh, tests/power/fsyncgate.sh).
 add_executable(power_store power_store.c)
-foreach(below base env raft storage uv)
+foreach(below base model env raft storage uv)
   get_target_property(face layer_${below} FACES)
   target_include_directories(power_store PRIVATE ${face})
 endforeach()

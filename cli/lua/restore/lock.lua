@@ -1,5 +1,5 @@
 -- A namespace that has its final name while it gets its rows must serve no half state. So nodes refuse its requests for as long as an
--- empty namespace exists whose name has its id (runtime/base/restore_mark.h):
+-- empty namespace exists whose name has its id (runtime/model/restore_mark.h):
 --
 --   default                    id 1, closed
 --   restoring-into-00000001    its lock. Dropping it abandons the restore

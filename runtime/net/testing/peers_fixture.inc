@@ -7,7 +7,7 @@
 
 #include "base/codec.h"
 #include "base/container.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "base/prng.h"
 #include "base/test.h"
 #include "net/method.h"

@@ -6,7 +6,7 @@
 #include "base/codec.h"
 #include "base/pb.h"
 #include "base/quoted.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "base/utf8.h"
 #include "cluster/other_stores.h"
 #include "decode/message.h"

@@ -2,7 +2,7 @@
 #include "testing/access_fixture.inc"
 
 #include "access/enroll.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "decode/message.h"
 #include "proto/txnpb.h"
 

@@ -3,7 +3,7 @@
 
 #include "assert/assertion_row.h"
 #include "assertions.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "buckets/cores.h"
 #include "buckets/sharding.h"
 #include "fan_out.h"

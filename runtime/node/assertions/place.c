@@ -1,4 +1,4 @@
-/* With late slots (base/late_slots.h) an assertion has two possible places. The leader of its slot's region chooses:
+/* With late slots (model/late_slots.h) an assertion has two possible places. The leader of its slot's region chooses:
  *
  *   the region has the base too     looks into the slot, on this store     writes to the base
  *   another region has the base     asks the leader of that region         writes to the slot

@@ -11,7 +11,7 @@
  * requests. Queries beyond this limit do not wait:
  * they count these shards as missing at once.
  *
- * If shards have slots (base/slots.h), each slot is asked like a shard. Only the response names whole shards. The same
+ * If shards have slots (model/slots.h), each slot is asked like a shard. Only the response names whole shards. The same
  * holds for late slots and their bases (place.c). But for a subject only the leader of its slot is asked. It reads the
  * base too, within one epoch of its region, so that it never shows an assertion without the earlier ones. */
 #include <stdlib.h>

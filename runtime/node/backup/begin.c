@@ -5,7 +5,7 @@
 #include "backup_int.h"
 #include "base/container.h"
 #include "base/duration.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "base/must.h"
 #include "cluster/other_stores.h"
 #include "net/frame.h"

@@ -13,7 +13,7 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "base/map.h"
 #include "base/must.h"
 #include "cluster/pd_client.h"

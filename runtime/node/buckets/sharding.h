@@ -6,7 +6,7 @@
  * The loop thread calls node_sharding_find(), and never runs a shard function. Lanes run them, one at a time. */
 #pragma once
 
-#include "base/slots.h"
+#include "model/slots.h"
 #include "cores.h"
 #include "storage/store.h"
 
@@ -24,7 +24,7 @@ void node_sharding_close(struct node_sharding *all); /* NULL is allowed */
 /* Returns the function of a namespace, valid until node_sharding_close(). NULL: it has none. */
 struct shard_function *node_sharding_find(struct node_sharding *all,
                                           const struct storage_namespace *ns);
-/* Finds the slot (base/slots.h). `first` and `second`: a key and {0}, or a subject and a
+/* Finds the slot (model/slots.h). `first` and `second`: a key and {0}, or a subject and a
  * predicate. `f` NULL: `first` is hashed. With a shard function this call blocks, and must be made in a lane.
  * ERR_INVALID_ARGUMENT: the shard function fails for this input. */
 MUST_USE err_t node_sharding_slot(struct shard_function *f, struct bytes first, struct bytes second,

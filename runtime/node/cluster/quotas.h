@@ -1,9 +1,10 @@
-/* Keeps this node's limits (base/quota.h) up to date with the cluster's table (pd/quotas.h), and reports their use. */
+/* Keeps this node's limits (sharing/quota.h) up to date with the cluster's table (pd/quotas.h), and reports their
+ * use. */
 #pragma once
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "base/tally.h"
+#include "sharing/tally.h"
 
 struct node;
 

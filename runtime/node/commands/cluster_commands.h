@@ -17,7 +17,7 @@ void node_cluster_put_replicas(struct node *n, uint32_t namespace_id, struct val
  * "shard=TEXT", or begin with the two bytes of a bucket or shard. ERR_NOT_FOUND: there is no such namespace. */
 MUST_USE err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf *ret,
                                 struct err *e);
-/* Sets `ret` to an encoded key in the form that commands show (base/slots.h). */
+/* Sets `ret` to an encoded key in the form that commands show (model/slots.h). */
 void node_cluster_put_key(struct node *n, struct bytes key, struct value *ret);
 /* Sets `v` to the result of region.show. */
 void node_cluster_put_region(struct node *n, struct value *v, const struct pd_region_view *r);

@@ -7,7 +7,7 @@
 
 #include "assert/assertion_row.h"
 #include "base/codec.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "base/must.h"
 #include "catalog/catalog.h"
 #include "hashed/hashed.h"

@@ -9,7 +9,7 @@
  *
  * Clients send plain keys to any node. If a request names a region, that is ignored: the client has looked it up by
  * the plain key, without the bucket. Regions, logs and snapshots treat the rows like those of a strong namespace. A
- * bucket may be divided among regions: with a shard function between its slots (base/slots.h), else anywhere.
+ * bucket may be divided among regions: with a shard function between its slots (model/slots.h), else anywhere.
  *
  * The operations are those of region/region.h, with the same promise: `done` is called exactly once, perhaps before the
  * function returns. */

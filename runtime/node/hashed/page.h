@@ -6,11 +6,11 @@
  *
  * So no row before the end of a page is missing. A store continues such buckets of a region until they have given the
  * region's share of the page. While a page is being read, it has about twice its final number of rows. A scan down is
- * the same in the other direction; `next` is a position (base/keys.h). If buckets have slots (base/slots.h), each slot
+ * the same in the other direction; `next` is a position (base/keys.h). If buckets have slots (model/slots.h), each slot
  * is read like a bucket. */
 #pragma once
 
-#include "base/slots.h"
+#include "model/slots.h"
 #include "storage/store.h"
 
 struct hashed_row {

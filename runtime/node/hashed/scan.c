@@ -8,7 +8,7 @@
  * region ends.
  *
  * A part is the buckets of one region. The items of the fan-out are the buckets, numbered from `range.first` on. If
- * buckets have slots (base/slots.h), each slot counts as a bucket here, and is never divided. */
+ * buckets have slots (model/slots.h), each slot counts as a bucket here, and is never divided. */
 #include <stdlib.h>
 
 #include "base/codec.h"

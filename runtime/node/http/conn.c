@@ -4,7 +4,7 @@
  *   the kernel's backlog --below open_max--> placeless --a request for data, with the right to it--> placed
  *
  * 1. Without a free place the request gets 503. Probes, metrics and the page need none, and open_max is above
- *    places_max, so they are served beside any number of clients. Users with few places get a reserve (base/pool.h).
+ *    places_max, so they are served beside any number of clients. Users with few places get a reserve (sharing/pool.h).
  * 2. A connection is evicted only if another needs its room, and it has been unused for seconds. It gets 503 too,
  *    in case a request is on its way. A client in a handshake cannot get that 503, and one with many connections may
  *    need long for them all. So after a TLS hello only http.idle_s limits the wait for the first request.

@@ -8,7 +8,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/pb.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "base/utf8.h"
 #include "base/value_msgpack.h"
 #include "decode/message.h"

@@ -9,7 +9,7 @@
 #include "base/keys.h"
 #include "base/must.h"
 #include "base/pb.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "base/units.h"
 #include "base/utf8.h"
 #include "base/value_json.h"

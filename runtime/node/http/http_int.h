@@ -9,9 +9,9 @@
 #include <sys/eventfd.h>
 
 #include "base/duration.h"
-#include "base/fair.h"
+#include "sharing/fair.h"
 #include "base/list.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "config/config.h"
 #include "http.h"
 #include "access.h"

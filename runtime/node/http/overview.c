@@ -8,7 +8,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
-#include "base/slots.h"
+#include "model/slots.h"
 #include "cluster/reports.h"
 #include "dispatcher/dispatcher.h"
 #include "http.h"

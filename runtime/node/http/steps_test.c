@@ -6,7 +6,7 @@
 #include "base/pb.h"
 #include "base/prng.h"
 #include "base/test.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "decode/message.h"
 #include "net/status.h"
 #include "proto/txnpb.h"

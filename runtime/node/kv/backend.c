@@ -1,7 +1,7 @@
 /* kv.h says what each function of a kv_backend does. */
 #include "backend.h"
 
-#include "base/restore_mark.h"
+#include "model/restore_mark.h"
 #include "eventual/eventual.h"
 #include "hashed/hashed.h"
 #include "node_int.h"

@@ -2,10 +2,10 @@
  *
  *   kv handlers --> strong: regions; hash: hashed.h; eventual: eventual.h; txn: txn.h; assertion: refused
  *
- * A mode is a kind in base/mode.h, and a row of the table in backend.c. */
+ * A mode is a kind in model/mode.h, and a row of the table in backend.c. */
 #pragma once
 
-#include "base/mode.h"
+#include "model/mode.h"
 #include "kv.h"
 
 struct node;

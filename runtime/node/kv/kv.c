@@ -7,7 +7,7 @@
 
 #include "base/container.h"
 #include "base/must.h"
-#include "base/restore_mark.h"
+#include "model/restore_mark.h"
 #include "cluster/pd_client.h"
 #include "cluster/standby.h"
 #include "fields/kvrpc.h"

@@ -1,4 +1,4 @@
-/* What the busiest namespaces and users cost this node, from its tallies (base/tally.h). */
+/* What the busiest namespaces and users cost this node, from its tallies (sharing/tally.h). */
 #pragma once
 
 #include "base/value.h"

@@ -3,7 +3,7 @@
 
 #include "apps.h"
 #include "base/heap.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "decode/message.h"
 #include "habits.h"
 #include "hot.h"

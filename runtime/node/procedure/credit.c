@@ -1,4 +1,4 @@
-/* Calls wait here, in the order of their arrival, while their namespace is beyond a rate (base/quota.h).
+/* Calls wait here, in the order of their arrival, while their namespace is beyond a rate (sharing/quota.h).
  *
  * A call is charged what it is likely to cost when it begins, and the difference when it ends. Otherwise all calls
  * that arrive together would pass. */

@@ -7,7 +7,7 @@
 #include "base/duration.h"
 #include "base/map.h"
 #include "base/must.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "cluster/pd_client.h"
 #include "node_int.h"
 #include "region/hold.h"

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "base/account.h"
-#include "base/fair.h"
+#include "sharing/fair.h"
 #include "base/list.h"
 #include "env/env.h"
 #include "script/app.h"

@@ -1,7 +1,7 @@
 /* Makes a call of the procedure `.redis`, wherever its home is led, by send.h.
  *
  * redis.timeout_ms limits the time without a leader. A call that is in line at its leader, or runs there,
- * has longer, unless the line is overloaded (base/fair.h). */
+ * has longer, unless the line is overloaded (sharing/fair.h). */
 #pragma once
 
 #include "base/list.h"

@@ -6,7 +6,7 @@
 #include "access/login.h"
 #include "base/map.h"
 #include "base/must.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "base/pb.h"
 #include "caller.h"
 #include "node_int.h"

@@ -16,7 +16,7 @@
 #include "base/heap.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "spans.h"
 #include "txn/change.h"
 

@@ -3,7 +3,7 @@
 #include "base/container.h"
 #include "base/hlc.h"
 #include "base/must.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "queues.h"
 #include "storage/history.h"
 #include "stuck.h"

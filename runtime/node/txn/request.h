@@ -1,7 +1,7 @@
 /* A TxnRequest, checked against the limits and turned into ops. */
 #pragma once
 
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "decode/message.h"
 #include "proto/txnpb.h"
 #include "txn/step.h"

@@ -3,9 +3,9 @@
 
 #include <stdatomic.h>
 
-#include "base/forecast.h"
+#include "sharing/forecast.h"
 #include "base/map.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "node_int.h"
 #include "region/changes.h"
 #include "txn.h"

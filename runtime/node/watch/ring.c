@@ -5,7 +5,7 @@
 #include "base/hlc.h"
 #include "base/must.h"
 #include "base/pb.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "fields/txnpb.h"
 
 enum { OVERHEAD_BYTES = 32 }; /* of the allocator, and for a record's place in the ring */

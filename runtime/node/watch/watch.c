@@ -1,7 +1,7 @@
 #include "watch_int.h"
 
 #include "answer.h"
-#include "base/tally.h"
+#include "sharing/tally.h"
 #include "config/budget.h"
 
 /* ---- Responses ---- */

@@ -4,7 +4,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/pb.h"
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "decode/message.h"
 #include "fields/txnpb.h"
 #include "node_int.h"

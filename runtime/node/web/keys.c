@@ -3,7 +3,7 @@
 #include "base/codec.h"
 #include "base/hex.h"
 #include "base/key_parts.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "base/must.h"
 #include "base/units.h"
 #include "base/utf8.h"

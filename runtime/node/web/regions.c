@@ -5,7 +5,7 @@
 #include "base/pb.h"
 #include "base/codec.h"
 #include "base/must.h"
-#include "base/slots.h"
+#include "model/slots.h"
 #include "base/units.h"
 #include "pd/check_proposal.h"
 #include "pd/heartbeat.h"

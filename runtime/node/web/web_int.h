@@ -43,7 +43,7 @@ void web_alerts(const struct web_view *view, struct value *ret);
  * namespace with buckets. A backslash, or a byte that is no visible text, becomes \xNN. A long key is cut off and ends
  * with "...". */
 void web_key_text(const struct value *namespaces, struct bytes key, struct buf *ret);
-/* The same for a key that a command has returned (base/slots.h). */
+/* The same for a key that a command has returned (model/slots.h). */
 void web_shown_key_text(const struct value *namespaces, struct bytes key, struct buf *ret);
 /* The same for the key of a slow request (slow.h), which is as the client has sent it: without a bucket. */
 void web_request_key_text(const struct value *namespaces, struct bytes key, struct buf *ret);

@@ -1,7 +1,7 @@
 #include "pd/align.h"
 
 #include "base/codec.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "pd_int.h"
 
 enum { SLOT_PREFIX = 4 + SLOTS_NUMBER_SIZE }; /* bytes of a key's namespace and slot */

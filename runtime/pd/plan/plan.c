@@ -13,7 +13,7 @@
 #include "base/codec.h"
 #include "base/duration.h"
 #include "base/must.h"
-#include "base/slots.h"
+#include "model/slots.h"
 #include "base/utf8.h"
 #include "pd/check_proposal.h"
 #include "pd/dry_run.h"

@@ -15,9 +15,9 @@
 #pragma once
 
 #include "base/buf.h"
-#include "base/contention.h"
+#include "sharing/contention.h"
 #include "base/err.h"
-#include "base/mode.h"
+#include "model/mode.h"
 
 enum {
     /* pd_peer_view.behind of a replica that has not acknowledged anything to this leader yet */

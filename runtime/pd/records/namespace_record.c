@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/must.h"
-#include "base/restore_mark.h"
+#include "model/restore_mark.h"
 #include "codec.h"
 #include "pd/metadata.h"
 #include "pd_int.h"

@@ -2,7 +2,7 @@
 
 #include "base/map.h"
 #include "base/must.h"
-#include "base/quota.h"
+#include "sharing/quota.h"
 #include "codec.h"
 #include "pd/metadata.h"
 #include "pd_int.h"

@@ -1,4 +1,4 @@
-/* The limits of namespaces and users. lua/lib/quotas.lua decides them, and nodes enforce them (base/quota.h).
+/* The limits of namespaces and users. lua/lib/quotas.lua decides them, and nodes enforce them (sharing/quota.h).
  *
  *   flotilla namespace limit --> throttles --.
  *                                             +--> row !pd|quotas --responses--> every node, and its file STORES

@@ -1,7 +1,7 @@
 /* The table of quotas: what the PD leader accepts, and that every node has it, whichever store leads. */
 #include "testing/fixture.inc"
 
-#include "base/quota.h"
+#include "sharing/quota.h"
 #include "pd/quotas.h"
 #include "storage/namespaces.h"
 

@@ -1,7 +1,7 @@
 /* Requests of clients that wait inside a region: writes (propose.c) and reads (read.c). */
 #pragma once
 
-#include "base/forecast.h"
+#include "sharing/forecast.h"
 #include "log/entries.h"
 #include "region/region.h"
 

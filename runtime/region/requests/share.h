@@ -13,7 +13,7 @@
  * have their own share of the pools, and no window. They pass large writes, but never a hold of their namespace. */
 #pragma once
 
-#include "base/pool.h"
+#include "sharing/pool.h"
 #include "region/region.h"
 
 enum { REGION_SMALL_WRITE_BYTES = 16 << 10 };

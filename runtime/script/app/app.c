@@ -10,7 +10,7 @@
 
 #include "base/duration.h"
 #include "base/must.h"
-#include "base/table_keys.h"
+#include "model/table_keys.h"
 #include "base/u64.h"
 #include "base/utf8.h"
 #include "policy/lint.h"

@@ -10,7 +10,7 @@
 
 #include "base/codec.h"
 #include "base/must.h"
-#include "base/slots.h"
+#include "model/slots.h"
 
 enum { PREFETCH_AHEAD = 8 }; /* regions */
 

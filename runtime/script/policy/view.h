@@ -17,7 +17,7 @@ struct view;
 MUST_USE err_t script_view_copy(const struct pd_view *from, struct view **view);
 void script_view_free(struct view *view);                      /* NULL is allowed */
 const struct pd_view *script_view_pd(const struct view *view); /* the copied data */
-/* The keys of the copy have the shown form (base/slots.h). Appends the stored form of such a key. ERR_NOMEM. */
+/* The keys of the copy have the shown form (model/slots.h). Appends the stored form of such a key. ERR_NOMEM. */
 MUST_USE err_t script_view_stored_key(const struct view *view, struct bytes key, struct buf *ret);
 
 enum { SCRIPT_VIEW_NONE = INT32_MAX }; /* index of a store or region that does not exist */

@@ -3,7 +3,7 @@
 #include <stddef.h>
 
 #include "base/codec.h"
-#include "base/slots.h"
+#include "model/slots.h"
 #include "sandbox/limit.h"
 #include "sandbox/marshal.h"
 #include "sandbox/u64.h"

@@ -17,7 +17,7 @@
 #include <inttypes.h>
 #include <limits.h>
 
-#include "base/mode.h"
+#include "model/mode.h"
 #include "base/pb.h"
 #include "command_int.h"
 #include "eventual/row.h"

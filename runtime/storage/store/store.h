@@ -15,7 +15,7 @@
 #include "base/buf.h"
 #include "base/digest.h"
 #include "base/err.h"
-#include "base/mode.h"
+#include "model/mode.h"
 #include "env/env.h"
 #include "raft/raft.h"
 #include "storage/start_history.h"

@@ -9,7 +9,7 @@
 #include "base/hlc.h"
 #include "base/keys.h"
 #include "base/must.h"
-#include "base/tso.h"
+#include "model/tso.h"
 #include "workload_int.h"
 
 #define PAST_STEP_NS (20 * MS)

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "bank.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "base/must.h"
 #include "command.h"
 #include "decode/message.h"

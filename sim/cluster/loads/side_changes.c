@@ -17,7 +17,7 @@
 
 #include "backup/change.h"
 #include "base/hlc.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "base/map.h"
 #include "base/must.h"
 #include "command.h"

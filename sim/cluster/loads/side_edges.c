@@ -5,7 +5,7 @@
 #include "side_int.h"
 
 #include "base/must.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "decode/message.h"
 #include "fields/kvrpc.h"
 #include "proto/txnpb.h"

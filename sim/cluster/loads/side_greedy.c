@@ -7,7 +7,7 @@
 #include "side_int.h"
 
 #include "base/must.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "decode/message.h"
 #include "net/status.h"
 #include "proto/txnpb.h"

@@ -6,7 +6,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/pb.h"
-#include "base/slots.h"
+#include "model/slots.h"
 #include "message.h"
 #include "net/ask.h"
 #include "sim_cluster/side.h"

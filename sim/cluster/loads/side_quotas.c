@@ -14,7 +14,7 @@
 
 #include "base/codec.h"
 #include "base/must.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "command.h"
 #include "decode/message.h"
 #include "net/status.h"

@@ -13,7 +13,7 @@
 #include "base/decimal.h"
 #include "base/hlc.h"
 #include "base/must.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "decode/message.h"
 #include "fields/kvrpc.h"
 #include "proto/txnpb.h"

@@ -4,7 +4,7 @@
 #include "base/must.h"
 #include "base/pb.h"
 #include "base/test.h"
-#include "base/txn_wire.h"
+#include "model/txn_wire.h"
 #include "decode/message.h"
 #include "net/method.h"
 #include "net/status.h"

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "assert/assertion_row.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "base/pb.h"
 #include "base/test.h"
 #include "net/method.h"

@@ -6,7 +6,7 @@
 
 #include "assert/assertion_row.h"
 #include "base/codec.h"
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 #include "base/pb.h"
 #include "base/test.h"
 #include "net/method.h"

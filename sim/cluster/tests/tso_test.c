@@ -4,7 +4,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/test.h"
-#include "base/tso.h"
+#include "model/tso.h"
 #include "region/region.h"
 
 #define HOUR (INT64_C(3600) * 1000000000)

@@ -2,7 +2,7 @@
 #include "sim_cluster/cluster.h"
 
 #include "base/container.h"
-#include "base/forecast.h"
+#include "sharing/forecast.h"
 #include "base/hlc.h"
 #include "net/ask.h"
 #include "net/peers.h"

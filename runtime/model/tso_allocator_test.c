@@ -1,6 +1,6 @@
 #include "base/prng.h"
 #include "base/test.h"
-#include "base/tso.h"
+#include "model/tso.h"
 
 enum { AHEAD_MS = 3000, NO_SAVED_WINDOW = 0, NO_GUARD = 0 };
 

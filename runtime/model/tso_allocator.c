@@ -1,5 +1,5 @@
 /* The timestamp oracle (tso.h has the rules). */
-#include "base/tso.h"
+#include "model/tso.h"
 
 #include <assert.h>
 

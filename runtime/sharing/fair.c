@@ -1,4 +1,4 @@
-#include "base/fair.h"
+#include "sharing/fair.h"
 
 #include <assert.h>
 #include <stdlib.h>

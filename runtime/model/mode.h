@@ -9,7 +9,7 @@
  * that place, which older gateways ignore: "txn:600", a newline, `history_s`, a space, `history_since`. */
 #pragma once
 
-#include "base/slots.h"
+#include "model/slots.h"
 
 enum mode_kind {
     MODE_UNKNOWN, /* the text is malformed, or comes from a later version */

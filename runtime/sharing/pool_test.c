@@ -1,5 +1,5 @@
 /* The three properties of pool.h. */
-#include "base/pool.h"
+#include "sharing/pool.h"
 
 #include "base/test.h"
 

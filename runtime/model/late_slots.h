@@ -8,7 +8,7 @@
  * the choice of a slot are on disk, and never change. node/assertions/place.c says which place is written. */
 #pragma once
 
-#include "base/mode.h"
+#include "model/mode.h"
 
 enum { LATE_SLOTS_MARK = 0x80, LATE_SLOTS_KEY_SIZE = 4 + SLOTS_NUMBER_SIZE + 1 };
 

@@ -1,4 +1,4 @@
-#include "base/mode.h"
+#include "model/mode.h"
 
 #include "base/test.h"
 

@@ -1,4 +1,4 @@
-#include "base/quota.h"
+#include "sharing/quota.h"
 
 #include <math.h>
 

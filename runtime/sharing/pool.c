@@ -1,5 +1,5 @@
 /* The amounts are stored in place of the map's pointers, so an owner needs no allocation. */
-#include "base/pool.h"
+#include "sharing/pool.h"
 
 #include <assert.h>
 #include <math.h>

@@ -1,4 +1,4 @@
-#include "base/late_slots.h"
+#include "model/late_slots.h"
 
 #include "base/codec.h"
 #include "base/digest.h"

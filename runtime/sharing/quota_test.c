@@ -1,8 +1,8 @@
-#include "base/quota.h"
+#include "sharing/quota.h"
 
 #include "base/duration.h"
-#include "base/fair.h"
-#include "base/pool.h"
+#include "sharing/fair.h"
+#include "sharing/pool.h"
 #include "base/test.h"
 
 static struct quotas all;

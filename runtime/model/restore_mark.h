@@ -1,7 +1,7 @@
 /* What `flotilla restore` and the nodes both know. */
 #pragma once
 
-#include "buf.h"
+#include "base/buf.h"
 
 /* `flotilla restore` sets this raw key in a namespace before it writes the rows, and deletes it at the end. While the
  * namespace "default" has the key, no backup can be made. Other namespaces that are being restored have the property

@@ -1,4 +1,4 @@
-#include "base/slots.h"
+#include "model/slots.h"
 
 #include <stdio.h>
 

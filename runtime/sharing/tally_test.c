@@ -1,4 +1,4 @@
-#include "base/tally.h"
+#include "sharing/tally.h"
 
 #include "base/test.h"
 

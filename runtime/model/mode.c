@@ -1,4 +1,4 @@
-#include "base/mode.h"
+#include "model/mode.h"
 
 #include <inttypes.h>
 #include <stdio.h>

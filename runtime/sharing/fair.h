@@ -11,7 +11,7 @@
 #pragma once
 
 #include "base/heap.h"
-#include "base/quota.h"
+#include "sharing/quota.h"
 
 /* What fair_is_late() remembers of one line of work. It begins as {0}. */
 struct fair_backlog {

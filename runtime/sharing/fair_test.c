@@ -1,5 +1,5 @@
 #include "base/duration.h"
-#include "base/fair.h"
+#include "sharing/fair.h"
 #include "base/test.h"
 
 enum { N = 200 };

@@ -11,7 +11,7 @@
  * A pool only counts, on one thread. {0} is an empty pool. */
 #pragma once
 
-#include "base/quota.h"
+#include "sharing/quota.h"
 
 enum { POOL_RESERVE_DIVISOR = 8, POOL_ADMIN_PLACES = 8 };
 
