@@ -2,22 +2,23 @@
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
-set(sources watch.c marks.c handle.c loop.c servers.c one_cluster.c route.c retry.c window.c regions.c find_region.c batch_split.c conn.c op.c error.c message.c exactly_once.c kv.c scan.c range.c batch.c admin.c assertion.c call.c
-    queue.c tls.c revoked.c environment.c)
+set(sources watch/watch.c watch/marks.c handle.c loop/loop.c connections/servers.c connections/one_cluster.c routing/route.c requests/retry.c connections/window.c routing/regions.c routing/find_region.c routing/batch_split.c connections/conn.c requests/op.c error.c requests/message.c requests/exactly_once.c kv/kv.c kv/scan.c kv/range.c kv/batch.c admin.c assertion.c requests/call.c
+    loop/queue.c connections/tls.c connections/revoked.c environment.c)
 # Transactions, leases and calls of procedures.
-list(APPEND sources txn.c txn_read.c txn_commit.c lease.c keeper.c procedure.c tokens.c)
+list(APPEND sources txn/txn.c txn/txn_read.c txn/txn_commit.c txn/lease.c txn/keeper.c procedure/procedure.c procedure/tokens.c)
 # Blocking calls for event loops.
-list(APPEND sources task.c fiber.c)
+list(APPEND sources loop/task.c loop/fiber.c)
 set_source_files_properties(handle.c PROPERTIES COMPILE_DEFINITIONS FLOTILLA_VERSION="${PROJECT_VERSION}")
 add_layer(client USES base model sharing fields net TEST_USES proto decode tls TEST_LINKS PkgConfig::openssl
-  FACE console.h call.h host.h client_int.h fiber.h # the last three for sim/cluster
+  GROUPS connections kv loop procedure requests routing txn watch
+  FACE console.h requests/call.h host.h client_int.h loop/fiber.h # the last three for sim/cluster
   SOURCES ${sources}
-  TESTS marks_test.c snapshot_test.c watch_test.c error_test.c batch_test.c servers_test.c one_cluster_test.c regions_test.c client_test.c servers_failover_test.c retry_test.c exactly_once_test.c procedure_test.c kv_stamp_test.c route_test.c queue_test.c window_test.c task_test.c message_test.c message_seeded_test.c wire_seeded_test.c nomem_test.c tls_test.c)
+  TESTS watch/marks_test.c kv/snapshot_test.c watch/watch_test.c error_test.c kv/batch_test.c connections/servers_test.c connections/one_cluster_test.c routing/regions_test.c client_test.c connections/servers_failover_test.c requests/retry_test.c requests/exactly_once_test.c procedure/procedure_test.c kv/kv_stamp_test.c routing/route_test.c loop/queue_test.c connections/window_test.c loop/task_test.c requests/message_test.c requests/message_seeded_test.c requests/wire_seeded_test.c nomem_test.c connections/tls_test.c)
 if(PROJECT_IS_TOP_LEVEL)
   target_link_options(client_nomem_test PRIVATE -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc)
   get_target_property(limits layer_storage FACES) # a batch must fit the server
   target_include_directories(client_batch_test PRIVATE ${limits})
-  set_source_files_properties(message_test.c route_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
+  set_source_files_properties(requests/message_test.c routing/route_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
 endif()
 get_target_property(faces layer_client FACES)
 file(MAKE_DIRECTORY ${faces}/flotilla)

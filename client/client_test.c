@@ -1,6 +1,6 @@
 /* The client against a single server that closes connections, refuses requests, answers late or
  * damages frames. */
-#include "call.h"
+#include "client/call.h"
 #include "testing/fake_server.inc"
 #include "net/trace.h"
 #include "net/zone.h"

@@ -8,10 +8,10 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#include "call.h"
+#include "client/call.h"
 #include "environment.h"
-#include "fiber.h"
-#include "keeper.h"
+#include "client/fiber.h"
+#include "txn/keeper.h"
 
 #ifndef FLOTILLA_VERSION
 #error "the build says which version this is"

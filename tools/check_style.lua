@@ -63,7 +63,7 @@ local third_party = {
   { '^lua%.h$', { '^runtime/script/', '^sim/lua/', '^sim/reach/', '^sim/cluster/values%.h$' } },
   { '^lauxlib%.h$', { '^runtime/script/', '^sim/lua/', '^sim/cluster/loads/side_lua%.h$', '^sim/cluster/values%.c$' } },
   { '^lualib%.h$', { '^runtime/script/', '^sim/cluster/loads/side_lua%.c$' } },
-  { '^openssl/', { '^runtime/tls/', '^client/tls[^/]*%.[ch]$', '^runtime/script/app/redis%.c$' } },
+  { '^openssl/', { '^runtime/tls/', '^client/connections/tls[^/]*%.[ch]$', '^runtime/script/app/redis%.c$' } },
   { '^microhttpd%.h$', { '^runtime/node/http/http_int%.h$' } },
   { '^histedit%.h$', { '^cli/' } },
   { '^xxhash%.h$', { '^runtime/base/' } },

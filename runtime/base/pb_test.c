@@ -1,5 +1,5 @@
 /* Protobuf's wire format: fields that are written are read again, and malformed input is refused. Tests of whole
- * messages compare them with protobuf-c: net/status_test.c, client/message_test.c and others. */
+ * messages compare them with protobuf-c: net/status_test.c, client/requests/message_test.c and others. */
 #include "base/pb.h"
 #include "base/prng.h"
 #include "base/test.h"

@@ -106,7 +106,7 @@ _OBJECT, _NEW, _ERROR = c_void_p, POINTER(c_void_p), POINTER(Error)
 _SCAN = [c_int, _OBJECT, u32, POINTER(Range), _NEW, _ERROR]
 
 # The name without "flotilla_": the types of the result and of the arguments. Functions that wait
-# for the cluster are not here: they run as tasks (client/task.c).
+# for the cluster are not here: they run as tasks (client/loop/task.c).
 FUNCTIONS: dict[str, list[Any]] = {
     "version": [c_char_p],
     "code_name": [c_char_p, c_int],

@@ -2,7 +2,7 @@
  *
  * The rules are those of the nodes (runtime/tls/revoked.c): a file with any damage is not used at all, and a list that
  * has expired is still used. */
-#include "tls_int.h"
+#include "connections/tls_int.h"
 
 #include <stdlib.h>
 

@@ -6,7 +6,7 @@
  * fake_cluster_stop() fails if there are any. */
 #include "testing/fake_cluster.inc"
 
-#include "call.h"
+#include "client/call.h"
 #include "fields/kvrpc.h"
 
 /* ---- Regions that change rarely ---- */

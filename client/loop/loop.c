@@ -11,7 +11,7 @@
 #include <poll.h>
 #include <sys/epoll.h>
 
-#include "fiber.h"
+#include "client/fiber.h"
 
 enum { EPOLL_EVENTS_MAX = 64, POLL_WITHOUT_EPOLL_MS = 5 };
 

@@ -1,5 +1,5 @@
 /* The functions that can run as tasks, and the conversion of their arguments. */
-#include "fiber.h"
+#include "client/fiber.h"
 
 #include "flotilla/procedure.h"
 #include "flotilla/snapshot.h"

@@ -18,7 +18,7 @@
 #include <time.h>
 
 #include "base/quoted.h"
-#include "fiber.h"
+#include "client/fiber.h"
 #include "fields/kvrpc.h"
 #include "net/method.h"
 

@@ -1,4 +1,4 @@
-#include "marks.h"
+#include "watch/marks.h"
 
 #include "base/prng.h"
 #include "base/test.h"

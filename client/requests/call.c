@@ -1,4 +1,4 @@
-#include "call.h"
+#include "client/call.h"
 
 #include <stdlib.h>
 

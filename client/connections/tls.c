@@ -6,7 +6,7 @@
  * SIGPIPE.
  *
  * OpenSSL is loaded only when a handle has certificates, so programs without TLS need only the C library. */
-#include "tls_int.h"
+#include "connections/tls_int.h"
 
 #include <dlfcn.h>
 #include <errno.h>

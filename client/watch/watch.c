@@ -12,9 +12,9 @@
 #include "base/duration.h"
 #include "base/keys.h"
 #include "client_int.h"
-#include "fiber.h"
+#include "client/fiber.h"
 #include "fields/txnpb.h"
-#include "marks.h"
+#include "watch/marks.h"
 #include "net/method.h"
 
 enum { WAIT_MS = 5000, WAIT_TIMEOUT_MS = WAIT_MS + 2000 };

@@ -5,7 +5,7 @@
 #include "flotilla/task.h"
 #include "flotilla/txn.h"
 #include "testing/fake_server.inc"
-#include "txn_int.h"
+#include "txn/txn_int.h"
 
 enum { PATIENCE_MS = 60000 };
 

@@ -1,4 +1,4 @@
-#include "marks.h"
+#include "watch/marks.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,12 +1,12 @@
 /* Takes and releases leases. A lock and a won election are leases for whose key the holder has waited. */
-#include "keeper.h"
+#include "txn/keeper.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "flotilla/watch.h"
-#include "txn_int.h"
+#include "txn/txn_int.h"
 
 enum {
     MAX_OFFSET_MS = 500, /* assumed for a node that does not report its hlc.max_offset_ms */

@@ -7,7 +7,7 @@
  *    ends here before it does in the cluster.
  * 2. Once `valid_until` has passed, it never grows: the program may have seen the loss.
  * 3. The mutex is not held during I/O. A child of fork() has no thread, and touches nothing of its parent's keeper. */
-#include "keeper.h"
+#include "txn/keeper.h"
 
 #include <poll.h>
 #include <pthread.h>

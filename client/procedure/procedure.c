@@ -18,7 +18,7 @@
 #include "base/duration.h"
 #include "base/msgpack.h"
 #include "client_int.h"
-#include "fiber.h"
+#include "client/fiber.h"
 #include "fields/txnpb.h"
 #include "net/method.h"
 

@@ -8,7 +8,7 @@
 
 #include <stdlib.h>
 
-#include "fiber.h"
+#include "client/fiber.h"
 
 enum { MESSAGE_KEPT = 480 }; /* longer error messages are truncated to this many bytes */
 

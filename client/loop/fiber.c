@@ -6,7 +6,7 @@
  *
  * 1. Only the program's own stack processes the handle, so no fiber starts or resumes another one.
  * 2. While a fiber runs, the handle has the fiber's settings, and the fiber holds those of the handle. */
-#include "fiber.h"
+#include "client/fiber.h"
 
 #include <signal.h>
 #include <stdlib.h>

@@ -3,12 +3,12 @@
  *   commit -- OK, UNDETERMINED, no node answers ----------------------------> final
  *          |- a read's check fails (ABORTED) -------------------------------> retry
  *          '- another error, or no commit --> the reads alone are checked --> they hold: final; else retry */
-#include "txn_int.h"
+#include "txn/txn_int.h"
 
 #include <assert.h>
 
 #include "base/duration.h"
-#include "fiber.h"
+#include "client/fiber.h"
 #include "fields/txnpb.h"
 #include "net/method.h"
 

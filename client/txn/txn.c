@@ -1,5 +1,5 @@
 /* The writes and conditions that a transaction keeps until its commit. */
-#include "txn_int.h"
+#include "txn/txn_int.h"
 
 #include <inttypes.h>
 #include <stdckdint.h>

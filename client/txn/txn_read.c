@@ -6,11 +6,11 @@
  *   a page of a scan        so is its range, up to the last key that a scan with a limit has returned
  *
  * The transaction's own writes are laid over what was read. */
-#include "txn_int.h"
+#include "txn/txn_int.h"
 
 #include "base/array.h"
 #include "base/keys.h"
-#include "fiber.h"
+#include "client/fiber.h"
 #include "fields/txnpb.h"
 #include "net/method.h"
 

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "base/keys.h"
-#include "call.h"
+#include "client/call.h"
 #include "fields/kvrpc.h"
 #include "fields/txnpb.h"
 #include "flotilla/snapshot.h"

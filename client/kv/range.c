@@ -3,7 +3,7 @@
 #include "client_int.h"
 
 #include "base/keys.h"
-#include "call.h"
+#include "client/call.h"
 
 enum { BATCH_KEYS = 1000, BATCH_BYTES = 1 << 20 };
 
