@@ -17,7 +17,7 @@
 #include "flotilla/client.h"
 
 /* Exit codes, documented in `flotilla help` and docs/reference/command-line.md. `flotilla start` has other
- * exit codes (node/main.h). */
+ * exit codes (node/process/main.h). */
 enum cli_exit {
     CLI_OK = 0,
     /* A negative result: key not found, conflict, or a failed check or script. Also an admin command that was refused

@@ -47,7 +47,7 @@ struct config_params {
     struct config_param items[CONFIG_PARAMS_MAX];
 };
 
-/* What a store knows as one of several on a machine (node/machine.h). {0} for any other node. */
+/* What a store knows as one of several on a machine (node/process/machine.h). {0} for any other node. */
 struct config_member {
     char name[24];           /* in each line of its log */
     uint32_t disk_stores;    /* how many stores share its disk */

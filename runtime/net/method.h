@@ -1,7 +1,7 @@
 /* The numbers of all methods. Each method has a request and a response message in proto/; pushes have no response. */
 #pragma once
 
-/* A number is never changed or reused. A node serves a method if it has a row (node/method.h). */
+/* A number is never changed or reused. A node serves a method if it has a row (node/serving/method.h). */
 enum net_method {
     NET_HELLO = 0x0001,
     NET_RAW_PUT = 0x0101,

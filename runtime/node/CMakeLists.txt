@@ -1,9 +1,10 @@
 # A node: handlers over the region, metrics, HTTP, console, and the process around them.
 add_layer(node USES base model sharing backup assert eventual txn env fields proto decode raft mvcc catalog storage net region pd migrate script config tls uv
   LINKS PkgConfig::libmicrohttpd PkgConfig::libzstd
-  FACE bare.h cgroup.h command.h evidence.h machine.h main.h node.h console.h http/record.h http/sim_http.h monitoring/day.h monitoring/heat.h
-  SOURCES allocator.c ballast.c bare.c calls.c cgroup.c console.c empty.c evidence.c handover.c init.c leader_call.c machine.c main.c namespaces.c node.c pd_requests.c periodic.c serve.c
-          fan_out.c hot.c send.c service.c slow.c supervisor.c tso.c
+  GROUPS disk handlers process sending serving
+  FACE bare.h process/cgroup.h command.h disk/evidence.h process/machine.h process/main.h node.h handlers/console.h http/record.h http/sim_http.h monitoring/day.h monitoring/heat.h
+  SOURCES process/allocator.c disk/ballast.c bare.c serving/calls.c process/cgroup.c handlers/console.c process/empty.c disk/evidence.c handover.c disk/init.c sending/leader_call.c process/machine.c process/main.c handlers/namespaces.c node.c handlers/pd_requests.c periodic.c serving/serve.c
+          sending/fan_out.c serving/hot.c sending/send.c process/service.c serving/slow.c process/supervisor.c handlers/tso.c
           access/access.c access/attempts.c access/audit.c access/enroll.c access/hosts.c access/login.c access/misuse.c
           access/revoked.c access/tokens.c access/users.c access/users_copy.c
           assertions/append.c assertions/assertions.c assertions/query.c assertions/read.c assertions/reindex.c
@@ -40,21 +41,21 @@ add_layer(node USES base model sharing backup assert eventual txn env fields pro
           watch/poll.c watch/ring.c watch/wait.c watch/watch.c watch/whole.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client storage_testing
-  TESTS ballast_test.c data_dir_test.c txn/agenda_test.c txn/entries_test.c txn/sweeper_test.c txn/timers_test.c calls_test.c leader_call_test.c namespaces_test.c node_sim_test.c node_uv_test.c node_uv_calls_test.c
+  TESTS disk/ballast_test.c disk/data_dir_test.c txn/agenda_test.c txn/entries_test.c txn/sweeper_test.c txn/timers_test.c serving/calls_test.c sending/leader_call_test.c handlers/namespaces_test.c node_sim_test.c node_uv_test.c node_uv_calls_test.c
         access/access_test.c access/attempts_test.c access/commands_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c drop/purge_test.c
         commands/cluster_queries_test.c commands/recover_commands_test.c commands/script_api_test.c
-        fan_out_test.c hashed/page_test.c
+        sending/fan_out_test.c hashed/page_test.c
         http/data_test.c http/steps_test.c http/tunnel_test.c
         kv/kv_test.c
-        hot_test.c monitoring/day_test.c monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
+        serving/hot_test.c monitoring/day_test.c monitoring/latency_test.c monitoring/procedures_test.c monitoring/region_health_test.c
         procedure/habits_test.c
         redis/resp_test.c
         watch/ring_test.c
         web/web_test.c)
 target_compile_definitions(layer_node PRIVATE FLOTILLA_VERSION="${PROJECT_VERSION}")
-set_source_files_properties(calls_test.c kv/kv_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
+set_source_files_properties(serving/calls_test.c kv/kv_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
 set_source_files_properties(http/data_test.c PROPERTIES COMPILE_DEFINITIONS OPENAPI_FILE="${PROJECT_SOURCE_DIR}/docs/reference/openapi.json")
 file(GLOB web_files RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/web/page CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/web/page/*)
 embed_files(layer_node web_files ${CMAKE_CURRENT_SOURCE_DIR}/web/page ${web_files})

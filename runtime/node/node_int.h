@@ -2,7 +2,7 @@
  * ARCHITECTURE.md has the order of the parts. */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 #include "cluster/pd_client.h"
 #include "cluster/routes.h"
 #include "memory.h"

@@ -17,7 +17,7 @@
 #include "fields/txnpb.h"
 #include "misuse.h"
 #include "node_int.h"
-#include "send.h"
+#include "sending/send.h"
 #include "proto/txnpb.h"
 #include "script/app.h"
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "access.h"
-#include "answer.h"
+#include "serving/answer.h"
 #include "audit.h"
 #include "base/container.h"
 #include "base/duration.h"
@@ -16,7 +16,7 @@
 #include "fields/pdpb.h"
 #include "hosts.h"
 #include "net/status.h"
-#include "leader_call.h"
+#include "sending/leader_call.h"
 #include "node_int.h"
 #include "proto/pdpb.h"
 #include "revoked.h"

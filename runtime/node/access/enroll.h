@@ -12,7 +12,7 @@
  * lost the key gets its certificates as a gateway does. */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 
 struct node;
 struct node_enroll;

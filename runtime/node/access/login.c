@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "access.h"
-#include "answer.h"
+#include "serving/answer.h"
 #include "attempts.h"
 #include "audit.h"
 #include "base/codec.h"

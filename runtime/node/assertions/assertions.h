@@ -11,7 +11,7 @@
  * harmless, so a request without a response is sent again. */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 
 struct node;
 struct node_assertions;

@@ -6,7 +6,7 @@
 #include "model/late_slots.h"
 #include "buckets/cores.h"
 #include "buckets/sharding.h"
-#include "fan_out.h"
+#include "sending/fan_out.h"
 #include "region/region.h"
 #include "silent_shards.h"
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "backup.h"
-#include "calls.h"
+#include "serving/calls.h"
 #include "node_int.h"
 #include "region/confirm.h"
 #include "restore.h"

@@ -1,7 +1,7 @@
 /* Begins a backup: has all stores do the steps of backup.h. If a step fails, this node begins again with PREPARE. */
 #include <stdlib.h>
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "backup_int.h"
 #include "base/container.h"
 #include "base/duration.h"

@@ -8,7 +8,7 @@
  * state behind, except that the stores keep their changes for another hour. */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 
 struct node_backups;
 

@@ -10,7 +10,7 @@
 
 #include <stdlib.h>
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "backup_int.h"
 #include "base/container.h"
 #include "base/duration.h"

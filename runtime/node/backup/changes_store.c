@@ -1,7 +1,7 @@
 /* What each store does for a follower (changes.h). */
 #include "changes.h"
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "backup/change.h"
 #include "backup_int.h"
 #include "base/array.h"

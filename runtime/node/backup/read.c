@@ -6,7 +6,7 @@
  *   cursor   | where storage continues; empty: only the verdict is missing | rows u64 | hash u64 | seal u64 | */
 #include <stdlib.h>
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "backup/row.h"
 #include "backup_int.h"
 #include "base/array.h"

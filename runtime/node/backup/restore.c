@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "assert/assertion_row.h"
 #include "base/container.h"
 #include "base/must.h"

@@ -1,7 +1,7 @@
 /* This node's placement driver, and what the handlers of requests to it share (pd_requests.h, access/). */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 #include "pd/repair.h"
 
 struct config;

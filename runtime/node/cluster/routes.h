@@ -2,7 +2,7 @@
  * cluster metadata. Used for GetRegion, and for refusals that name the right store or region (kv/route.c). */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 #include "kv/kv.h"
 
 struct node;

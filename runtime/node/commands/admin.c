@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "access/access.h"
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "net/trace.h"

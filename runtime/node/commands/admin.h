@@ -3,7 +3,7 @@
  * Field numbers. AdminRequest: verb 1, arguments 2. AdminResponse: status 1, result 2. */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 #include "script/script.h"
 
 struct node_admin;

@@ -10,7 +10,7 @@
 #include "cluster_commands.h"
 #include "drop/drop.h"
 #include "drop/purge.h"
-#include "namespaces.h"
+#include "handlers/namespaces.h"
 #include "parts.h"
 #include "requests.h"
 

@@ -19,7 +19,7 @@
 #include "cluster/routes.h"
 #include "decode/bridge.h"
 #include "http/assertions.h"
-#include "leader_call.h"
+#include "sending/leader_call.h"
 #include "net/once.h"
 #include "node_int.h"
 #include "proto/pdpb.h"

@@ -11,7 +11,7 @@
 #include "node_int.h"
 #include "proto/pdpb.h"
 #include "pd/version.h"
-#include "send.h"
+#include "sending/send.h"
 #include "storage/store.h"
 
 #define TIMEOUT_NS (5000 * MS) /* for a response of another store */

@@ -3,7 +3,7 @@
 
 #include "base/codec.h"
 #include "base/map.h"
-#include "calls.h"
+#include "serving/calls.h"
 #include "eventual.h"
 #include "eventual/merge_rows.h"
 #include "eventual/journal.h"

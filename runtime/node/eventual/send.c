@@ -15,7 +15,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/pb.h"
-#include "leader_call.h"
+#include "sending/leader_call.h"
 #include "eventual_int.h"
 #include "fields/storepb.h"
 #include "node_int.h"

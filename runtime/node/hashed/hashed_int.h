@@ -2,7 +2,7 @@
 #pragma once
 
 #include "buckets/cores.h"
-#include "fan_out.h"
+#include "sending/fan_out.h"
 #include "hashed.h"
 #include "page.h"
 #include "node_int.h"

@@ -30,7 +30,7 @@
 #include "base/pb.h"
 #include "cluster/quotas.h"
 #include "fields/assertpb.h"
-#include "leader_call.h"
+#include "sending/leader_call.h"
 #include "monitoring/tenants.h"
 #include "verbs.h"
 #include "net/method.h"

@@ -7,7 +7,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "decode/message.h"
-#include "leader_call.h"
+#include "sending/leader_call.h"
 #include "proto/txnpb.h"
 
 enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time to another leader */

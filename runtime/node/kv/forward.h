@@ -12,7 +12,7 @@
  * 3. If the response to a write is lost, the client gets UNDETERMINED, unless the write is idempotent. */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 #include "net/peers.h"
 
 struct node_forwards_config {

@@ -7,7 +7,7 @@
  * Request bodies are borrowed from the connection until the response. Operations are pooled. */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 #include "net/rpc.h"
 #include "region/region.h"
 

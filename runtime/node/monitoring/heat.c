@@ -11,7 +11,7 @@
 #include "base/must.h"
 #include "cluster/pd_client.h"
 #include "commands/cluster_commands.h"
-#include "hot.h"
+#include "serving/hot.h"
 #include "parts.h"
 
 /* interval between a node's requests while it has no column */

@@ -1,6 +1,6 @@
 #include "latency.h"
 
-#include "calls.h"
+#include "serving/calls.h"
 
 /* Returns LATENCY_KINDS for a method that neither reads nor writes rows for a client. */
 static unsigned kind_of(const struct node_method *method)

@@ -1,6 +1,6 @@
 #include "latency.h"
 
-#include "calls.h"
+#include "serving/calls.h"
 #include "base/test.h"
 
 TEST(each_step_has_its_own_requests_and_is_kept_for_an_hour)

@@ -7,7 +7,7 @@
 #include "base/must.h"
 #include "cluster/pd_client.h"
 #include "dispatcher/dispatcher.h"
-#include "hot.h"
+#include "serving/hot.h"
 #include "parts.h"
 #include "tenants.h"
 

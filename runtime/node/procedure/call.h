@@ -6,7 +6,7 @@
 #include "sharing/pool.h"
 #include "decode/message.h"
 #include "habits.h"
-#include "hot.h"
+#include "serving/hot.h"
 #include "pd/redis_options.h"
 #include "procedures.h"
 #include "proto/txnpb.h"

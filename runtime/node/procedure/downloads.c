@@ -9,7 +9,7 @@
 
 #include <assert.h>
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"

@@ -1,6 +1,6 @@
 #include "region_apps.h"
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "apps.h"
 #include "base/container.h"
 #include "base/must.h"

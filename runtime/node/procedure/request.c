@@ -4,7 +4,7 @@
 #include <assert.h>
 
 #include "access/access.h"
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"

@@ -1,7 +1,7 @@
 /* What operators see of calls: counters for each procedure, slow calls, and lines in the log. */
 #pragma once
 
-#include "calls.h"
+#include "serving/calls.h"
 
 struct node;
 struct node_apps;

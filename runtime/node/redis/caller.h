@@ -5,8 +5,8 @@
 #pragma once
 
 #include "base/list.h"
-#include "calls.h"
-#include "send.h"
+#include "serving/calls.h"
+#include "sending/send.h"
 
 enum { REDIS_CALL_HEAD_BYTES = 5 /* of `body`, before the arguments */ };
 

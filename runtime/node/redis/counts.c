@@ -5,7 +5,7 @@
 #include <ctype.h>
 #include <inttypes.h>
 
-#include "hot.h"
+#include "serving/hot.h"
 
 enum { CODES_MAX = 128, CODE_ROOM = 32 }; /* scripts can invent codes */
 

@@ -2,7 +2,7 @@
 
 #include <assert.h>
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/keys.h"

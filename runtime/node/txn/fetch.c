@@ -1,6 +1,6 @@
 #include "fetch.h"
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/container.h"
 #include "base/must.h"
 #include "base/pb.h"

@@ -3,7 +3,7 @@
  *   cursor   committed u64 | ordinal u64        of the last row that was listed; they name the one before it */
 #include "read.h"
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/must.h"

@@ -1,7 +1,7 @@
 /* Handles TxnRead: rows with their expiry and lease, and the read stamp. */
 #include "read.h"
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/container.h"
 #include "base/hlc.h"
 #include "base/must.h"

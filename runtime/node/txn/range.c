@@ -1,6 +1,6 @@
 #include "range.h"
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/container.h"
 #include "base/must.h"
 #include "proto/txnpb.h"

@@ -1,6 +1,6 @@
 #include "send.h"
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/container.h"
 #include "base/must.h"
 #include "precheck.h"

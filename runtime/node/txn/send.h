@@ -6,7 +6,7 @@
  * The steps that wait for a region share its next log entry, whatever their attempts are. */
 #pragma once
 
-#include "fan_out.h"
+#include "sending/fan_out.h"
 #include "txn/step.h"
 #include "txn_int.h"
 

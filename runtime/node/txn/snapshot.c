@@ -9,7 +9,7 @@
 
 #include <inttypes.h>
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"

@@ -10,7 +10,7 @@
 #include "model/restore_mark.h"
 #include "model/table_keys.h"
 #include "cluster/standby.h"
-#include "fan_out.h"
+#include "sending/fan_out.h"
 #include "fields/kvrpc.h"
 #include "queues.h"
 #include "reserve.h"

@@ -1,6 +1,6 @@
 #include "watch_int.h"
 
-#include "answer.h"
+#include "serving/answer.h"
 #include "sharing/tally.h"
 #include "config/budget.h"
 

@@ -10,7 +10,7 @@
  * A range in one region waits there. Others pause between rounds, because a forwarded poll cannot be cancelled. */
 #include "watch_int.h"
 
-#include "send.h"
+#include "sending/send.h"
 
 #define WAIT_NS_MAX         (60 * SECOND)
 #define PATIENCE_NS         (10 * SECOND) /* with a region that does not answer */

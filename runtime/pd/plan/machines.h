@@ -1,4 +1,4 @@
-/* Stores that run on one machine (node/machine.h) fail together, so a region has at most one replica on them.
+/* Stores that run on one machine (node/process/machine.h) fail together, so a region has at most one replica on them.
  *
  *   store 1   machine id=1 \ one machine     The label has the id of the machine's first store. A store without it is
  *   store 7   machine id=1 /                 the first of its machine. So the rule holds even before that store has

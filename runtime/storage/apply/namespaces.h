@@ -14,7 +14,8 @@
 #include "storage/store.h"
 
 /* All replicas must have the same limit, so that they refuse the same namespace. Dropped namespaces count only for the
- * second limit. It bounds the list that stores get, and keeps ids below those after a recovery (node/namespaces.c). */
+ * second limit. It bounds the list that stores get, and keeps ids below those after a recovery
+ * (node/handlers/namespaces.c). */
 enum { NAMESPACES_MAX = 1000, NAMESPACES_EVER_MAX = 60000 };
 /* Old log entries were applied with a lower second limit, and have no id whose low 16 bits reach LATE_ID. With such an
  * id a leader tells the replicas that the higher limit applies. */

@@ -18,7 +18,7 @@ struct names {
 /* Callback of env_dir_list(): adds `name` to the struct names at `user`, and updates its flags. */
 static err_t names_add(void *user, const char *name, bool is_dir)
 {
-    /* tls: runtime/tls/own_certificate.h; MACHINE and store-N: runtime/node/machine.h;
+    /* tls: runtime/tls/own_certificate.h; MACHINE and store-N: runtime/node/process/machine.h;
      * UNREPLICATED: runtime/node/cluster/founding.h */
     static const char *const directories[] = { "wal", "db", "tls" };
     static const char *const known[] = {
