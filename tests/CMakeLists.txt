@@ -66,6 +66,8 @@ add_script_test(faults/full_disk 50)
 add_node_test(node.disk_seeds 60 COMMAND tests/disk/run.sh --jobs 3 6 7 19)
 add_node_test(node.disk_mixed_rows 60 COMMAND tests/disk/run.sh 88 --set mode=strong --set backup= --set key_bytes=16
               --set value_bytes=500000 --set small_rows=200000)
+add_node_test(node.disk_long_keys 60 COMMAND tests/disk/run.sh 88 --set backup= --set disk_mib=250 --set key_bytes=1000
+              --set value_bytes=40 --set ascending=True)
 add_script_test(clients/key_parts 5)
 add_script_test(cluster/gateway 40)
 add_script_test(modes/hashed_cluster 10)

@@ -70,6 +70,8 @@ def draw(seed: int, settings: list[str]) -> Draw:
         pick({"": 8, "follows": 1, "stalls": 1}), pick({2: 2, 5: 1, 12: 1}),
         [draw_round(number == 0) for number in range(pick({1: 3, 2: 5, 3: 1}))],
         pick({0: 7, 200_000: int(row_bytes > 30_000 and mode != "redis")}))
+    if row_bytes <= 4000 and pick({False: 3, True: 1}):  # a delete frees next to nothing at first
+        drawn = drawn._replace(key_bytes=row_bytes * 9 // 10, value_bytes=row_bytes // 10)
     for name, _, value in (setting.partition("=") for setting in settings):
         is_text = isinstance(getattr(drawn, name), str)
         drawn = drawn._replace(**{name: ast.literal_eval(repr(value) if is_text else value)})

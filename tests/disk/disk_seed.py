@@ -188,7 +188,7 @@ class Seed:
                 refused_s += time.monotonic() - began
                 self.waited("freed space", refused_s,
                             f"{written // MIB} of {owed // MIB} MiB were taken: {error}")
-        require(rows.stored, "the empty disk is full: no put was accepted")
+        require(rows.stored or not plan, "the empty disk is full: no put was accepted")
         self.say(f"{len(rows.stored)} rows, {len(rows.stored) * rows.row_bytes // MIB} MiB")
 
     def delete(self, plan: Round) -> None:

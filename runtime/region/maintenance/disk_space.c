@@ -86,7 +86,8 @@ void region_disk_space_update(struct region_store *rs)
     if (!rs->stats.disk_full && disk_account_room(a, DISK_FOR_WRITE) > 0)
         m->disk.refuses_since = 0;
     m->disk.others_are_short = false;
-    m->disk.lacks_room = rs->stats.disk_full || disk_account_room(a, DISK_FOR_WRITE) == 0;
+    m->disk.lacks_room =
+        rs->stats.disk_full || disk_account_room(a, DISK_FOR_WRITE) <= 2 * a->margin;
     for (size_t i = 0; i < rs->links.count; i++)
         m->disk.others_are_short |= rs->links.items[i]->disk.room != 0;
 }

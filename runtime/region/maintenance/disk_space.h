@@ -24,7 +24,7 @@ struct region_disk_space {
     uint64_t refuses_since; /* env_now() since when no entries had room; 0: the last ones had */
     bool
         others_are_short; /* a store has reported its room since the last measurement, or before it */
-    bool lacks_room;      /* for writes, at the last measurement */
+    bool lacks_room;      /* for writes, or nearly, at the last measurement */
     bool is_paused;       /* the engine, as last logged */
     /* Free space that the disk reported when the log last found no room, as under a quota; env_now() of that. */
     uint64_t unusable_bytes, failed_at;

@@ -46,7 +46,8 @@ enum {
     STARTS_MAX = 16,      /* compactions that one call requests for a family */
     ANY_COMPACTION_BYTES = 2 * GARBAGE_COMPACTION_BYTES, /* the inputs may exceed their limit */
     SHORT_BYTES = 1 << 30, /* with less room, compactions run one at a time, and flushes early */
-    NEVER = 1000,          /* files in level 0 */
+    TIGHT_TIMES = 4, /* a full disk is tight without room for so many of the largest compactions */
+    NEVER = 1000,    /* files in level 0 */
     /* A start reads the whole manifest. A new one begins with the list of all files, which must be far smaller. */
     MANIFEST_MIN = 2 << 20,
     SCAN_CALLS = 30,                   /* see rocks_space.scanned */
@@ -719,6 +720,7 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
         largest = u64_max(largest, need);
         /* on a short disk, only one compaction runs at a time */
         f.fits = engine_rocks_lacking(engine, need) == 0;
+        f.tree.is_tight = r->disk_full && engine_rocks_lacking(engine, TIGHT_TIMES * need) > 0;
         automatic = u64_max(automatic, f.fits ? need : 0);
         bool goes_on = all->is_running && !s->is_held[id] && s->level0[id] >= LEVEL0_EAGER;
         prepare_family(&f, goes_on);

@@ -32,6 +32,7 @@ struct garbage_tree {
     size_t count;
     int base_level; /* the level into which level 0 is compacted */
     int last_level; /* the last one that has files */
+    bool is_tight;  /* the disk has no room for the replaced rows that RocksDB usually keeps */
 };
 
 /* Returns about how many bytes are freed when the rows of `f` reach the last level. */
