@@ -31,7 +31,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Node {{ $labels.instance }} serves nothing."
+          summary: "Node {{ $labels.instance }} is not ready."
           help: "Request `/readyz` at {{ $labels.instance }} for the reason. Then fix the clock, the disk or the connection to the other stores. See docs/reference/troubleshooting.md."
       - alert: FlotillaNoPdLeader
         # The leader may be in another job, such as that of its zone.

@@ -80,7 +80,7 @@ local function compact_one(cli, id, rows)
   if answer.state ~= 'done' then cli.fail(cli.NO, 'store %s has restarted: run the command again', id) end
   rows[#rows + 1] = cli.record('id before_bytes after_bytes', { id = id, before_bytes = before, after_bytes = answer.bytes })
   if answer.missing_bytes > 0 then
-    cli.fail(cli.NO, 'store %s needs %s more free space to compact all its files: delete its file BALLAST, or make room in another way',
+    cli.fail(cli.NO, 'store %s needs %s more free space to compact all its files: make room, or delete its file BALLAST if it has one',
       id, cli.size(answer.missing_bytes))
   end
 end

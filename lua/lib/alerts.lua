@@ -77,7 +77,7 @@ end
 ---@param node table
 local function check_node(add, node)
   if is_set(node.not_ready) and not is_set(node.pd_error) then
-    add('error', ('This node serves nothing: %s.'):format(node.not_ready), 'Its log says more:', 'admin log.tail lines=50 -o raw')
+    add('error', ('This node is not ready: %s.'):format(node.not_ready), 'Its log says more:', 'admin log.tail lines=50 -o raw')
   end
   if is_set(node.scripts_refused) then
     add('warning', ('This node refuses the scripts in its lua_dir, and runs the %s ones: %s'):format(
@@ -137,7 +137,7 @@ local function check_store(add, store)
   if state ~= 'removed' and state ~= 'gateway' and capacity > 0 and available <= FREE_LOW * capacity then
     add(available > FREE_TOO_LOW * capacity and 'warning' or 'error',
       ('The disk of store %s has %s left, %.0f %% of it.'):format(id, size(available), 100 * available / capacity),
-      'Its leaders and replicas move to other stores. Add a store, or free space: a full disk refuses writes.')
+      'A full disk refuses writes. Delete keys, free other space, or add a store: replicas move to stores that have room.')
   end
 end
 

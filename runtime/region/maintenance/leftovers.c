@@ -59,7 +59,7 @@ void region_leftovers_tick(struct region_store *rs)
     if (!region_leftovers_are_many(l, files, rows))
         return;
     logger_info(rs->log,
-                "the disk is full, and the data files are larger than their rows: compacting",
+                "the disk is full, and the files have not shrunk with their rows: compacting",
                 logger_u64("file_bytes", files), logger_u64("row_bytes", rows));
     storage_compact(rs->store);
     l->began = now;
