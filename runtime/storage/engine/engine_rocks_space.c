@@ -32,7 +32,8 @@
 #include "garbage.h"
 
 enum {
-    GAIN_MIN = 256 << 10, /* bytes; less garbage is worth no flush and no compaction */
+    GAIN_MIN = 256 << 10,          /* bytes; less garbage is worth no flush and no compaction */
+    GAIN_MIN_WHEN_TIGHT = 4 << 10, /* the garbage of a small disk is spread over small files */
     /* A compaction may read this many bytes to free one. 10 is also the ratio of the sizes of two levels. */
     COST_MAX = 10,
     COST_MAX_WHEN_FULL = 100,
@@ -526,8 +527,9 @@ static bool is_worth_compacting(const struct family *f, const struct garbage_fil
     uint64_t gain = garbage_gain(&f->tree, file);
     /* a level 0 that is held collects many files, of which each hides little */
     bool is_short = f->request->disk_full || !f->fits;
-    return gain >= GAIN_MIN && gain * (is_short ? COST_MAX_WHEN_FULL : COST_MAX) >=
-                                   garbage_cost(&f->tree, file).all.bytes;
+    return gain >= (f->tree.is_tight ? GAIN_MIN_WHEN_TIGHT : GAIN_MIN) &&
+           gain * (is_short ? COST_MAX_WHEN_FULL : COST_MAX) >=
+               garbage_cost(&f->tree, file).all.bytes;
 }
 
 /* Starts the compactions of a family. Returns true if the full compaction waits for one of them. */
