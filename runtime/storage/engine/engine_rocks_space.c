@@ -527,7 +527,8 @@ static bool is_worth_compacting(const struct family *f, const struct garbage_fil
     uint64_t gain = garbage_gain(&f->tree, file);
     /* a level 0 that is held collects many files, of which each hides little */
     bool is_short = f->request->disk_full || !f->fits;
-    return gain >= (f->tree.is_tight ? GAIN_MIN_WHEN_TIGHT : GAIN_MIN) &&
+    bool frees_at_once = f->tree.is_tight && file->level == f->tree.last_level - 1;
+    return gain >= (frees_at_once ? GAIN_MIN_WHEN_TIGHT : GAIN_MIN) &&
            gain * (is_short ? COST_MAX_WHEN_FULL : COST_MAX) >=
                garbage_cost(&f->tree, file).all.bytes;
 }
@@ -540,7 +541,9 @@ static bool compact_family(struct family *f)
     unsigned *calls = &s->scanned[f->id].calls;
     *calls = *calls > 0 && s->scanned[f->id].version == f->version ? *calls - 1 : 0;
     for (size_t i = 0; i < f->tree.count; i++) {
-        const struct garbage_file *file = &f->tree.files[i];
+        /* on a tight disk the lowest levels go first, because only these free space */
+        const struct garbage_file *file =
+            &f->tree.files[f->tree.is_tight ? f->tree.count - 1 - i : i];
         if (!can_compact(f, file))
             continue;
         if (file->level == s->full.level && file->number <= s->full.newest)
