@@ -55,7 +55,9 @@ struct rocks_space {
         level_bytes[ENGINE_FAMILIES]; /* `usual_level_bytes`; more while room is short */
     _Atomic unsigned scale;
     _Atomic uint64_t usual_level_bytes,
-        flush_bytes;        /* as in rocks_sizes, for this store and disk */
+        flush_bytes; /* as in rocks_sizes, for this store and disk */
+    /* Any flush or compaction may begin a new manifest, which lists the first and last key of each file. */
+    _Atomic uint64_t manifest_bytes;
     uint64_t running_bytes; /* the most that a compaction may write that has not ended */
     _Atomic uint64_t
         claimed_bytes; /* the same for other threads; 0 while there is plenty of room */

@@ -132,8 +132,9 @@ static void guess_statistics(struct family *f, int level)
 
 uint64_t engine_rocks_lacking(struct engine *engine, uint64_t bytes)
 {
-    return disk_account_lacks(engine->front.tables.account, engine->env, engine->path,
-                              DISK_FOR_ENGINE, bytes + engine_rocks_unflushed_bytes(engine));
+    return disk_account_lacks(
+        engine->front.tables.account, engine->env, engine->path, DISK_FOR_ENGINE,
+        bytes + engine_rocks_unflushed_bytes(engine) + engine->space.manifest_bytes);
 }
 
 /* Returns true if the disk has room. Otherwise reports how much it lacks. */
@@ -664,6 +665,19 @@ static uint64_t newest_file(const rocksdb_livefiles_t *all)
     return newest;
 }
 
+static uint64_t manifest_bytes(const rocksdb_livefiles_t *all)
+{
+    enum { RECORD_BYTES = 100 }; /* of a file, beside its keys */
+    uint64_t sum = 0;
+    for (int i = 0; i < rocksdb_livefiles_count(all); i++) {
+        size_t first, last;
+        rocksdb_livefiles_smallestkey(all, i, &first);
+        rocksdb_livefiles_largestkey(all, i, &last);
+        sum += RECORD_BYTES + first + last;
+    }
+    return sum;
+}
+
 /* What one call knows of all families. */
 struct survey {
     uint64_t versions[ENGINE_FAMILIES], promised; /* as in struct family */
@@ -698,6 +712,7 @@ static struct survey survey(struct engine *engine)
     }
     ret.files = rocksdb_livefiles(engine->db);
     last->files = (unsigned)rocksdb_livefiles_count(ret.files);
+    engine->space.manifest_bytes = manifest_bytes(ret.files);
     return ret;
 }
 
@@ -748,7 +763,7 @@ static bool examine(struct engine *engine, struct survey *all, struct engine_rec
         free(f.tree.files);
     }
     s->running_bytes = u64_max(s->running_bytes, automatic);
-    r->compaction_bytes = u64_max(largest, s->running_bytes);
+    r->compaction_bytes = u64_max(largest, s->running_bytes) + s->manifest_bytes;
     r->second_bytes = second;
     /* A compaction keeps all files that its family had at its start, also the inputs of those that run beside it. */
     bool is_short = engine_rocks_lacking(engine, u64_max(SHORT_BYTES, 4 * (largest + second))) > 0;
