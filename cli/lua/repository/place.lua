@@ -71,8 +71,8 @@ end
 ---@return string? code
 function place:try_listing()
   if self.is_s3 then return self:persist(rclone.list, self.prefix) end
-  local listing, problem = native.try('list_folder', self.prefix)
-  return listing, problem
+  local listing, problem, code = native.try('list_folder', self.prefix)
+  return listing, problem, code
 end
 
 ---@return repository.Listing
@@ -149,8 +149,9 @@ function place:read(files, bytes_max, ...)
     texts[1], problem, code = rclone.run(self.prefix, names, 'cat', '--head=' .. bytes_max, ...)
   else
     for i, name in ipairs(names) do
-      local text, its_problem = native.try('read_small', self.prefix .. name, math.min(files[i].bytes + 1, bytes_max))
-      texts[i], problem = text or '', its_problem or problem
+      local text, its_problem, its_code = native.try('read_small', self.prefix .. name, math.min(files[i].bytes + 1, bytes_max))
+      texts[i] = text or ''
+      if its_problem then problem, code = its_problem, its_code end
     end
   end
   local text = table.concat(texts)
@@ -199,8 +200,8 @@ end
 function place:try_remove(names)
   if self.is_s3 and names[1] then return select(2, self:persist(rclone.run, self.prefix, names, 'delete')) end
   for i, name in ipairs(names) do
-    local _, problem = native.try('remove_file', self.prefix .. name, --[[ is_lazy ]] i < #names)
-    if problem then return problem end
+    local _, problem, code = native.try('remove_file', self.prefix .. name, --[[ is_lazy ]] i < #names)
+    if problem then return problem, code end
   end
 end
 
