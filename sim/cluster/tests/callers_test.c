@@ -611,7 +611,7 @@ TEST(overload_of_redis_scripts_gets_tryagain_and_has_no_effect)
     sim_cluster_run(cluster, 2 * SECOND);
     for (unsigned i = 0; i < OFFERED; i++) {
         CHECK(all[i].reply[0] == ':' || strncmp(all[i].reply, "-TRYAGAIN", 9) == 0);
-        CHECK(strstr(all[i].reply, ": nothing was done") == NULL); /* its start says that */
+        CHECK(all[i].reply[0] == ':' || strstr(all[i].reply, "; last error: ") != NULL);
         done += all[i].reply[0] == ':';
         env_stream_close(all[i].stream);
     }
