@@ -4,7 +4,7 @@
  *
  * 1. Only the code that proposes or sends a write raises its effect. Others read it.
  * 2. A code that promises "nothing was done" is sent only with the effect NONE. node_call_reply() asserts that.
- * 3. The table below is the only list of the codes after which a sender may retry. */
+ * 3. The table below lists the codes after which the sender of a write may retry. */
 #pragma once
 
 #include <stdint.h>

@@ -14,7 +14,7 @@
 struct region_leftovers {
     double ratio;       /* at most 1; 0: not known */
     double excess;      /* bytes that the last compaction has not freed */
-    bool has_compacted; /* and both are still those from before */
+    bool has_compacted; /* `ratio` and `excess` are from before the latest compaction */
     bool was_cut_short;
     uint64_t began, not_before; /* env_now(); `began` is 0 unless the compaction runs */
 };

@@ -19,7 +19,7 @@ struct region_gate {
     uint32_t (*leap)(void *user, uint32_t ns, uint64_t version);
     /* Called for each entry. True: its steps and clears are placed (storage/command.h). */
     bool (*places)(void *user);
-    /* Called only while a disk is full. False: some stores may not know the flag by which a step saves room. */
+    /* Called only while a disk is short. False: some stores may not know the flag by which a step saves room. */
     bool (*may_save_room)(void *user);
     void *user;
 };

@@ -107,7 +107,8 @@ uint64_t garbage_gain(const struct garbage_tree *tree, const struct garbage_file
         return (uint64_t)((double)f->bytes * lower(1, deletions / puts) +
                           deletions * TOMBSTONE_BYTES);
     double replaced = rows_below > 0 ? bytes_below * lower(1, puts / rows_below) : 0;
-    /* Rows that replace rows of their own size are left to RocksDB, which keeps such garbage to about a tenth. */
+    /* Rows that replace rows of their own size are left to RocksDB, which keeps such garbage to about a tenth.
+     * A tight disk has no room for that tenth. */
     double shrunk =
         tree->is_tight ? replaced : replaced - (double)f->bytes * puts / (double)f->entries;
     return (uint64_t)(lower(bytes_below, deleted + (shrunk > 0 ? shrunk : 0)) +
