@@ -29,7 +29,7 @@ add_layer(node USES base model sharing backup assert eventual txn env fields pro
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/day.c monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c
           monitoring/region_health.c monitoring/status.c monitoring/tenants.c monitoring/top.c
-          procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/credit.c procedure/habits.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
+          procedure/alone.c procedure/apps.c procedure/batch.c procedure/claims.c procedure/credit.c procedure/habits.c procedure/overload.c procedure/procedures.c procedure/queue.c procedure/request.c procedure/rows.c
           procedure/region_apps.c procedure/settle.c procedure/spread.c procedure/indexes.c procedure/trace.c procedure/unstored.c
           procedure/downloads.c procedure/polls.c procedure/probe.c procedure/run.c procedure/runners.c procedure/stale.c procedure/stats.c procedure/view.c procedure/waiters.c procedure/workers.c
           redis/accounts.c redis/memory.c redis/output.c

@@ -23,6 +23,7 @@
 #include "base/must.h"
 #include "claims.h"
 #include "env/marks.h"
+#include "overload.h"
 #include "pd/version.h"
 #include "polls.h"
 #include "region_apps.h"
@@ -78,6 +79,7 @@ struct procedure_alone {
     bool may_have_stand_in;
     struct buf stand_in; /* as in struct txn_call */
     struct procedure_job job;
+    uint64_t run_began; /* env_now() */
     struct region_apps_question revisions;
     struct txn_call commit;
     struct net_request origin;
@@ -219,32 +221,13 @@ static void ask_home(struct procedure_alone *a, bool of_libraries,
     region_apps_ask(q);
 }
 
-static void claim_keys(struct procedure_alone *a, const struct txn_op_list *list, bool whole)
-{
-    for (const struct txn_op *op = list->ops; op < list->ops + list->count; op++)
-        procedure_claim(&a->claims, &(struct txn_span){ op->key, .is_key = true }, whole);
-}
-
 /* A large call cannot afford many tries. */
 static void claim_rows(struct procedure_alone *a)
 {
     const struct txn_limits *limits = a->call->owner->txn->limits;
-    struct txn_op_list checks = { 0 };
-    const struct txn_entry *place = NULL;
-    uint32_t count;
-    const struct txn_span *reads = txn_draft_reads(a->view.draft, &count);
     bool whole = a->is_large || a->conflicts >= 2 * limits->call.conflicts;
-    if (!whole && a->conflicts < limits->call.conflicts)
-        return;
-    claim_keys(a, &a->commit.ops.written, whole);
-    do {
-        txn_draft_next_checks(a->view.draft, &place, limits->part.ops, &checks);
-        claim_keys(a, &checks, whole);
-    } while (checks.count > 0);
-    free(checks.ops);
-    for (uint32_t i = 0; i < count; i++)
-        if (!reads[i].is_key)
-            procedure_claim(&a->claims, &reads[i], whole);
+    if (whole || a->conflicts >= limits->call.conflicts)
+        procedure_claim_draft(&a->claims, a->view.draft, &a->commit.ops.written, whole);
 }
 
 /* A try that outlasts the retention fails its checks, because tombstones may be gone. Its read stamps may
@@ -662,6 +645,8 @@ static void paused_or_ended(struct procedure_job *job)
     assert(a->state == RUNNING);
     if (!fiber_has_function(a->ticket.runner->fiber)) {
         procedure_return_runner(&a->call->owner->runners, &a->ticket);
+        if (a->is_large)
+            procedure_note_large_run(a->call, a->run_began);
         if (goes_on(a))
             conclude(a);
         return;
@@ -743,6 +728,7 @@ static void begin_run(struct procedure_ticket *ticket)
         stage->is_large = true;
     }
     procedure_view_begin(&a->view, ticket->runner->fiber);
+    a->run_began = env_now(env_of(a));
     fiber_assign(ticket->runner->fiber, run, a);
     work(a);
 }
@@ -754,9 +740,8 @@ static void runner_granted(struct procedure_ticket *ticket)
 {
     struct procedure_alone *a = container_of(ticket, struct procedure_alone, ticket);
     struct procedure_call *c = a->call;
-    struct fair_line *line = fair_line_of(&c->owner->runners.for_runner, c->ns);
-    if (a->conflicts == 0 && ticket->turns == NULL && !c->owner->stopped &&
-        procedure_is_late(c, &line->backlog, line->items.count, env_now(c->owner->node->env)))
+    if (a->conflicts == 0 && ticket->turns == NULL &&
+        procedure_is_late_in(c, &c->owner->runners.for_runner))
         procedure_refuse_late(alone_end(a));
     else
         begin_run(ticket);
@@ -832,6 +817,18 @@ static void prepare(struct procedure_ticket *ticket)
         open_view(a, /* snapshot */ 0, NULL);
 }
 
+static void turn_granted(struct procedure_ticket *ticket)
+{
+    struct procedure_alone *a = container_of(ticket, struct procedure_alone, ticket);
+    struct procedure_call *c = a->call;
+    if (a->is_large &&
+        (procedure_would_end_late(c) ||
+         (a->conflicts == 0 && procedure_is_late_in(c, &c->owner->runners.large.line))))
+        procedure_refuse_late(alone_end(a));
+    else
+        prepare(ticket);
+}
+
 /* A call must keep enough of its time to run. */
 static void line_ended(struct env_timer *timer)
 {
@@ -849,7 +846,7 @@ static void line_ended(struct env_timer *timer)
 static void begin_try(struct procedure_alone *a)
 {
     struct procedure_call *c = a->call;
-    a->ticket.granted = prepare;
+    a->ticket.granted = turn_granted;
     if (!goes_on(a))
         return;
     if (a->is_large && c->request.net != NULL) /* only one at a time needs memory for a response */
@@ -863,8 +860,12 @@ static void begin_try(struct procedure_alone *a)
         return;
     }
     enter(a, IN_LINE);
+    if (a->is_large && procedure_is_late_for(c, &turns->line)) {
+        procedure_refuse_late(alone_end(a));
+        return;
+    }
     procedure_claims_release(&a->claims);
-    env_timer_start(env_of(a), &a->line_end, (c->deadline - env_now(env_of(a))) / 3);
+    env_timer_start(env_of(a), &a->line_end, procedure_time_in_line(c, a->is_large));
 }
 
 void procedure_run_alone(struct procedure_call *c, bool is_guess)

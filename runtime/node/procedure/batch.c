@@ -5,6 +5,7 @@
 #include "base/container.h"
 #include "base/msgpack.h"
 #include "base/must.h"
+#include "overload.h"
 #include "txn/send.h"
 #include "txn/stuck.h"
 

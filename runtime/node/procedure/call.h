@@ -159,12 +159,6 @@ MUST_USE err_t procedure_hold_large(struct procedure_call *c, size_t bytes, stru
  * False: it may not wait, and `last` has the error. */
 MUST_USE bool procedure_begin_wait(struct procedure_call *c, void (*wake)(struct env_timer *timer));
 
-void procedure_abandon(void *call);
-/* On any thread, when the call's turn in a queue has come. True: it must not run, by fair_is_late() or because its
- * caller has gone. Its outcome is then PROCEDURE_LATE. */
-MUST_USE bool procedure_is_late(struct procedure_call *c, struct fair_backlog *backlog,
-                                size_t waiting, uint64_t now);
-
 /* Called once, on the leader of the call's home. True: the habit of its procedure keeps it out of the batch. */
 bool procedure_follows_habit(struct procedure_call *c);
 /* A call over regions locks its home. So that should be its own first key, and no guess that other calls share. */

@@ -41,7 +41,7 @@ static void add(struct procedure_claims *claims, const struct txn_span *span)
         &claim, must_have(arena_alloc(&claims->memory, span->start.len + span->end.len)));
 }
 
-void procedure_claim(struct procedure_claims *claims, const struct txn_span *span, bool whole)
+static void claim(struct procedure_claims *claims, const struct txn_span *span, bool whole)
 {
     uint8_t room[KEYS_LEN_MAX];
     uint64_t leader;
@@ -63,6 +63,30 @@ void procedure_claim(struct procedure_claims *claims, const struct txn_span *spa
             return;
         key = bytes_from(memcpy(room, region.end.data, region.end.len), region.end.len);
     }
+}
+
+static void claim_keys(struct procedure_claims *claims, const struct txn_op_list *list, bool whole)
+{
+    for (const struct txn_op *op = list->ops; op < list->ops + list->count; op++)
+        claim(claims, &(struct txn_span){ op->key, .is_key = true }, whole);
+}
+
+void procedure_claim_draft(struct procedure_claims *claims, struct txn_draft *draft,
+                           const struct txn_op_list *written, bool whole)
+{
+    struct txn_op_list checks = { 0 };
+    const struct txn_entry *place = NULL;
+    uint32_t count;
+    const struct txn_span *reads = txn_draft_reads(draft, &count);
+    claim_keys(claims, written, whole);
+    do {
+        txn_draft_next_checks(draft, &place, claims->txn->limits->part.ops, &checks);
+        claim_keys(claims, &checks, whole);
+    } while (checks.count > 0);
+    free(checks.ops);
+    for (uint32_t i = 0; i < count; i++)
+        if (!reads[i].is_key)
+            claim(claims, &reads[i], whole);
 }
 
 static void sent(struct txn_fetch *f, err_t rc)

@@ -18,8 +18,9 @@ struct procedure_claims {
     struct env_timer renewal; /* runs while leaders have them */
 };
 
-/* Claims the span; its whole regions if `whole`, or if there are many claims. */
-void procedure_claim(struct procedure_claims *claims, const struct txn_span *span, bool whole);
+/* Claims all that a try has read and written; their whole regions if `whole`, or if there are many claims. */
+void procedure_claim_draft(struct procedure_claims *claims, struct txn_draft *draft,
+                           const struct txn_op_list *written, bool whole);
 /* Reserves all claims as requests of the view, and keeps them reserved. */
 void procedure_claims_reserve(struct procedure_claims *claims, struct procedure_view *view);
 /* Ends the reservations, but remembers the claims. */

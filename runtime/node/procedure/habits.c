@@ -2,6 +2,7 @@
 
 #include "base/duration.h"
 #include "base/map.h"
+#include "base/u64.h"
 
 #define RUN_NS_MAX (100 * MS) /* of a run that counts: no longer one holds its region */
 
@@ -26,6 +27,20 @@ void procedure_habit_note(struct procedure_habit *h, bool has_spread, bool has_o
     h->spreads = has_spread ? h->spreads + (h->spreads < IN_A_ROW) : 0;
     h->overruns = has_overrun ? h->overruns + (h->overruns < IN_A_ROW) : 0;
     h->run_ns = run_ns < RUN_NS_MAX ? run_ns : RUN_NS_MAX;
+}
+
+void procedure_habit_note_large(struct procedure_habit *h, uint64_t began, uint64_t now)
+{
+    h->large_ns[1] = h->large_ns[0];
+    h->large_ns[0] = now - began;
+    h->large_ended = now;
+}
+
+/* One slow run proves nothing, and neither do old ones. */
+uint64_t procedure_habit_large_ns(const struct procedure_habit *h, uint64_t now)
+{
+    uint64_t took = u64_min(h->large_ns[0], h->large_ns[1]);
+    return now - h->large_ended < 4 * took ? took : 0;
 }
 
 bool procedure_habit_spreads(const struct procedure_habit *h)

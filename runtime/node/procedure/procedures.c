@@ -6,11 +6,11 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "overload.h"
 #include "txn/queues.h"
 
 enum { NO_ROOM_BACKOFF_MS = 100, RUNNERS_MAX = 4096 };
 #define TIMER_NS (60 * SECOND) /* deadline of a timer's call */
-#define BRIEF_NS (250 * MS)    /* a call that has waited less runs even if its caller has gone */
 
 #define PAUSE_NS (2 * SECOND) /* the longest of a call whose procedure keeps exceeding its budget */
 
@@ -99,34 +99,6 @@ bool procedure_region_at(const struct node *n, uint32_t ns, struct bytes key,
     put_u32_be(&at, ns);
     put_bytes(&at, key);
     return region_info_at(n->regions, bytes_from(room, (size_t)(at - room)), ret) == ERR_OK;
-}
-
-/* ---- Overload ---- */
-
-void procedure_abandon(void *call)
-{
-    struct procedure_call *c = call;
-    c->abandoned = env_now(c->owner->node->env);
-}
-
-/* A refusal would leave a repeat in doubt, and cost a waiter its place. Redis clients send no deadline, but show it
- * when they give up. */
-bool procedure_is_late(struct procedure_call *c, struct fair_backlog *backlog, size_t waiting,
-                       uint64_t now)
-{
-    uint64_t began = c->request.began, abandoned = c->abandoned, timeout = UINT64_MAX;
-    if (c->message == NULL || c->message->is_repeat || c->message->place != 0 || c->wait.began != 0)
-        return false;
-    c->queued_ns = now > began + c->report.run_ns ? now - began - c->report.run_ns : 0;
-    if (script_app_is_builtin(c->report.procedure)) {
-        timeout = fair_guess_timeout(backlog, began, abandoned > began + BRIEF_NS ? abandoned : 0);
-        timeout = timeout != 0 ? timeout : c->owner->node->config.redis.timeout_ms * MS;
-    }
-    if (abandoned != 0 ? c->queued_ns < BRIEF_NS
-                       : !fair_is_late(backlog, waiting, began, c->deadline, timeout, now))
-        return false;
-    c->last.kind = PROCEDURE_LATE;
-    return true;
 }
 
 /* ---- Habits ---- */

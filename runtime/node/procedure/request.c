@@ -10,6 +10,7 @@
 #include "base/duration.h"
 #include "base/msgpack.h"
 #include "base/must.h"
+#include "overload.h"
 #include "txn/read.h"
 
 #define CALL_NS (600 * SECOND) /* the longest that a node works on one request */

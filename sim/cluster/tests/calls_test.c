@@ -238,6 +238,7 @@ struct asked {
     struct net_ask ask;
     bool has_ended, is_in_line;
     err_t code;
+    uint64_t ended, place;
 };
 
 static void note_end(struct net_ask *ask, err_t rc, struct bytes response)
@@ -245,18 +246,21 @@ static void note_end(struct net_ask *ask, err_t rc, struct bytes response)
     struct asked *a = container_of(ask, struct asked, ask);
     CHECK_EQ(rc, ERR_OK);
     a->has_ended = true;
+    a->ended = env_now(sim_cluster_client_env(cluster, 0));
     a->code = net_status_of(response).code;
-    a->is_in_line = net_once_read_call(a->code, response).is_in_line;
+    struct net_once_response call = net_once_read_call(a->code, response);
+    a->is_in_line = call.is_in_line;
+    a->place = call.place;
 }
 
-TEST(repeat_of_a_queued_call_is_reported_as_queued)
+/* Returns the leader of "c". */
+static unsigned start_with_long_procedure(void)
 {
     static const char *const files[][2] = {
         { "procedures/long.lua",
           "return function(tx, key) tx:add(key, 1) for _ = 1, 9e6 do end return 'done' end" },
     };
     struct region_info info;
-    struct buf body = { 0 };
     start();
     for (unsigned i = 0; i < STORES; i++) {
         sim_cluster_crash(cluster, i, SIM_CRASH_KILL, SECOND);
@@ -264,7 +268,13 @@ TEST(repeat_of_a_queued_call_is_reported_as_queued)
     }
     sim_cluster_run(cluster, 15 * SECOND);
     push(files, 1);
-    unsigned leader = leader_at('c', &info);
+    return leader_at('c', &info);
+}
+
+TEST(repeat_of_a_queued_call_is_reported_as_queued)
+{
+    struct buf body = { 0 };
+    unsigned leader = start_with_long_procedure();
     for (unsigned i = 0; i < STORES; i++) /* so the first call keeps the turn of large calls */
         sim_world_stall_lane(sim_cluster_world(cluster, i), ENV_LANE_LOG, 1500 * MS);
     struct bytes *first = send_to(leader, request("long", "c", 1));
@@ -285,6 +295,62 @@ TEST(repeat_of_a_queued_call_is_reported_as_queued)
     }
     buf_free(&body);
     end_with("c=1 ");
+}
+
+enum { LONG_TIMEOUT_MS = 4000 };
+
+struct long_call {
+    struct asked asked;
+    struct buf body;
+    uint64_t began;
+};
+
+/* Like a client, it comes back with a new number and its place if it was sent back from the line. */
+static void send_long_call(struct long_call *c, unsigned leader, uint64_t seq)
+{
+    struct env *env = sim_cluster_client_env(cluster, 0);
+    PbCallRequest *q = request("long", "c", seq);
+    c->began = c->began != 0 ? c->began : env_now(env);
+    q->place = c->asked.place;
+    buf_clear(&c->body);
+    pb_encode(&c->body, &q->base);
+    uint32_t passed_ms = (uint32_t)((env_now(env) - c->began) / MS);
+    CHECK(passed_ms < LONG_TIMEOUT_MS);
+    c->asked = (struct asked){ .ask = { .address = sim_cluster_address(cluster, leader),
+                                        .method = NET_CALL,
+                                        .body = buf_bytes(&c->body),
+                                        .timeout_ns = 20 * SECOND,
+                                        .deadline_ms = LONG_TIMEOUT_MS - passed_ms,
+                                        .done = note_end } };
+    net_ask(env, &c->asked.ask);
+}
+
+TEST(overload_of_large_calls_is_refused_early)
+{
+    enum { CALLS = 30, TICKS = 20 /* between two calls */ };
+    struct long_call calls[CALLS] = { 0 };
+    unsigned leader = start_with_long_procedure(), done = 0, refused = 0, seq = 0;
+    for (unsigned i = 0; i < STORES;
+         i++) /* so a call has its turn for twice the time between two */
+        sim_world_set_lane_time(sim_cluster_world(cluster, i), ENV_LANE_READ, 160 * MS, 160 * MS);
+    for (unsigned tick = 0; tick < CALLS * TICKS + LONG_TIMEOUT_MS / 10; tick++) {
+        for (unsigned i = 0; i < CALLS; i++)
+            if (tick == i * TICKS || calls[i].asked.is_in_line)
+                send_long_call(&calls[i], leader, ++seq);
+        sim_cluster_run(cluster, 10 * MS);
+    }
+    for (struct long_call *c = calls; c < calls + CALLS; c++) {
+        uint64_t took_ms = (c->asked.ended - c->began) / MS;
+        CHECK(c->asked.has_ended && took_ms < LONG_TIMEOUT_MS);
+        CHECK(c->asked.code == ERR_OK || c->asked.code == ERR_SERVER_IS_BUSY);
+        done += c->asked.code == ERR_OK;
+        refused += c->asked.code == ERR_SERVER_IS_BUSY && took_ms < LONG_TIMEOUT_MS / 2;
+        buf_free(&c->body);
+    }
+    CHECK(done >= CALLS / 2 && refused >= CALLS / 6);
+    char rows[16];
+    snprintf(rows, sizeof rows, "c=%u ", done);
+    end_with(rows);
 }
 
 TEST(calls_beyond_the_memory_for_responses_do_nothing)
