@@ -87,7 +87,7 @@ static void write(void *self, struct pd_write *w)
                                       .bodies = &w->batch,
                                       .count = 1,
                                       .deadline = env_now(s->env) + WRITE_TIMEOUT_NS,
-                                      .when_full = true,
+                                      .write_class = WRITE_UPKEEP,
                                       .done = write_ended };
     region_propose(s->regions, &s->write);
 }

@@ -145,7 +145,7 @@ static void save_window(struct pd_tso *t, uint64_t window_end_ms)
                                      .bodies = &t->body_bytes,
                                      .count = 1,
                                      .deadline = env_now(t->env) + TIMEOUT_NS,
-                                     .when_full = true,
+                                     .write_class = WRITE_UPKEEP,
                                      .done = window_write_ended };
     region_propose(t->regions, &t->save);
 }

@@ -195,6 +195,7 @@ static void arrive(struct env_timer *timer)
                                            .bodies = op->bodies,
                                            .count = op->count,
                                            .deadline = deadline,
+                                           .write_class = region_class_of(op->commands, op->count),
                                            .done = write_done };
         region_propose(regions, &op->write);
         return;

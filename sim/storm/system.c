@@ -161,7 +161,7 @@ static void begin_write(struct storm *s, struct storm_machine *leader)
                                       .bodies = &w->body,
                                       .count = 1,
                                       .deadline = env_now(leader->env) + 5 * SECOND,
-                                      .when_full = true,
+                                      .write_class = WRITE_UPKEEP,
                                       .done = write_done };
     s->system.write = w;
     region_propose(leader->regions, &w->write);

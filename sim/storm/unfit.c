@@ -169,6 +169,7 @@ static void probe_send(struct storm_machine *m, unsigned number)
                                       .bodies = &p->body,
                                       .count = 1,
                                       .deadline = env_now(m->env) + 5 * SECOND,
+                                      .write_class = WRITE_SHRINKS,
                                       .done = probe_done };
     region_propose(m->regions, &p->write);
     storm_machine_wake(m);

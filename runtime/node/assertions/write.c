@@ -121,6 +121,7 @@ static void remove_orphans(struct node_assertions *a, uint32_t ns, const struct 
     for (int i = 0; i < ASSERTION_INDEXES; i++)
         add_index_command(w, COMMAND_RAW_DELETE, ns, item, stamp, (enum assertion_index)i);
     w->region.deadline = UINT64_MAX;
+    w->region.write_class = WRITE_SHRINKS;
     w->region.done = orphan_removal_done;
     region_propose(a->node->regions, &w->region);
 }

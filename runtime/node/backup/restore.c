@@ -270,12 +270,13 @@ static void begin_or_rename(struct region_barrier *barrier)
         end_request(q, rc, e.msg);
         return;
     }
-    q->write = (struct region_write){ .commands = q->commands,
-                                      .bodies = q->bodies,
-                                      .count = q->count,
-                                      .deadline = q->barrier.deadline,
-                                      .when_full = true, /* so a standby can still be promoted */
-                                      .done = rename_ended };
+    q->write =
+        (struct region_write){ .commands = q->commands,
+                               .bodies = q->bodies,
+                               .count = q->count,
+                               .deadline = q->barrier.deadline,
+                               .write_class = WRITE_UPKEEP, /* so a standby can still be promoted */
+                               .done = rename_ended };
     region_propose(q->node->regions, &q->write);
 }
 

@@ -183,7 +183,7 @@ void node_keys_set_history(struct node *n, const struct value *arguments,
                                                .bodies = &op->history.body,
                                                .count = 1,
                                                .deadline = env_now(n->env) + TIMEOUT_NS,
-                                               .when_full = true,
+                                               .write_class = WRITE_UPKEEP,
                                                .announce_at_once = true,
                                                .done = history_written };
     region_propose(n->regions, &op->history.write);

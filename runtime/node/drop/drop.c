@@ -60,7 +60,7 @@ static void propose(struct node *n, struct drop_write *w, uint32_t ns, bool free
                                       .bodies = &w->body_bytes,
                                       .count = 1,
                                       .deadline = env_now(n->env) + WAIT_NS,
-                                      .when_full = true,
+                                      .write_class = WRITE_UPKEEP,
                                       .done = done };
     region_propose(n->regions, &w->write);
 }

@@ -243,7 +243,7 @@ static void keys_read(struct env_job *job)
                                       .bodies = &p->body,
                                       .count = 1,
                                       .deadline = env_now(n->env) + TIMEOUT_NS,
-                                      .when_full = true,
+                                      .write_class = WRITE_UPKEEP,
                                       .done = batch_written };
     region_propose(n->regions, &p->write);
 }

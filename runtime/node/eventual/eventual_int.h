@@ -104,8 +104,8 @@ void eventual_put_body(struct buf *to, uint32_t ns, struct bytes key,
 MUST_USE err_t eventual_take_body(struct bytes body, struct command *command,
                                   struct eventual_row *row, struct err *e);
 
-/* Returns true if all these commands are deletes. */
-bool eventual_only_deletes(const struct command *commands, uint32_t count);
+/* Returns WRITE_SHRINKS if all these commands are deletes, otherwise WRITE_GROWS. */
+enum write_class eventual_class_of(const struct command *commands, uint32_t count);
 
 /* ---- Merge functions (function.c) ------------------------------------------------ */
 

@@ -217,7 +217,7 @@ static void propose_changes(struct eventual_leader_merge *j)
                                       .bodies = j->encoded,
                                       .count = j->changed,
                                       .deadline = j->deadline,
-                                      .when_full = eventual_only_deletes(j->commands, j->changed),
+                                      .write_class = eventual_class_of(j->commands, j->changed),
                                       .announce_at_once = true,
                                       .done = proposal_done };
     region_propose(j->owner->node->regions, &j->write);

@@ -295,13 +295,13 @@ static err_t read_command(struct bytes body, struct command *ret, struct err *e)
     return rc;
 }
 
-bool eventual_only_deletes(const struct command *commands, uint32_t count)
+enum write_class eventual_class_of(const struct command *commands, uint32_t count)
 {
     struct eventual_row row;
     for (uint32_t i = 0; i < count; i++)
         if (!eventual_row_decode(commands[i].value, &row) || !row.deleted)
-            return false;
-    return true;
+            return WRITE_GROWS;
+    return WRITE_SHRINKS;
 }
 
 /* Starts a flight to a region that this store leads. */
@@ -330,7 +330,7 @@ static void send_here(struct flight *f)
                                       .bodies = f->bodies,
                                       .count = f->count,
                                       .deadline = deadline,
-                                      .when_full = eventual_only_deletes(f->commands, f->count),
+                                      .write_class = eventual_class_of(f->commands, f->count),
                                       .done = flight_write_done };
     f->owner->under_way++;
     region_propose(f->owner->node->regions, &f->write);
@@ -790,7 +790,7 @@ void eventual_receive(void *user, const struct node_call *call)
     r->write.commands = r->commands;
     r->write.bodies = r->bodies;
     r->write.deadline = call->request->deadline;
-    r->write.when_full = eventual_only_deletes(r->commands, r->write.count);
+    r->write.write_class = eventual_class_of(r->commands, r->write.count);
     r->write.done = received_write_done;
     v->under_way++;
     region_propose(v->node->regions, &r->write);

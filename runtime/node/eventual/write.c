@@ -32,14 +32,6 @@ enum {
 
 /* ---- Checks ------------------------------------------------------------------------------- */
 
-static bool only_deletes(const struct region_write *w)
-{
-    for (uint32_t i = 0; i < w->count; i++)
-        if (w->commands[i].kind != COMMAND_RAW_DELETE)
-            return false;
-    return true;
-}
-
 /* Returns an error if this store accepts no writes now. */
 static err_t check_store(const struct node_eventual *v, struct err *e)
 {
@@ -152,13 +144,14 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
         return err_set(e, ERR_UNAVAILABLE,
                        "this store has just started and still compares its clock with those of the "
                        "others: try another node, or wait some seconds");
-    if (region_stats(v->node->regions)->disk_full && !only_deletes(w))
+    bool shrinks = w->write_class == WRITE_SHRINKS;
+    if (region_stats(v->node->regions)->disk_full && !shrinks)
         return err_set(
             e, ERR_DISK_FULL,
             "the disk is nearly full: delete keys, make room in another way, or try another node");
     uint64_t pending_max = v->node->config.region.uncommitted_bytes_max;
     /* deletes may exceed the limit a little: pending puts may be waiting for the disk space that deletes free */
-    pending_max += only_deletes(w) ? pending_max / 8 : 0;
+    pending_max += shrinks ? pending_max / 8 : 0;
     size_t request_max = pending_max < BATCH_BYTES ? (size_t)pending_max : BATCH_BYTES;
     if (*bytes > request_max) /* waiting would not help */
         return err_set(e, ERR_TOO_LARGE,
@@ -180,10 +173,10 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "the disk is slower than the writes: try again in %d ms", BUSY_MS);
     }
-    if (!disk_has_room(v, only_deletes(w), *bytes)) {
+    if (!disk_has_room(v, shrinks, *bytes)) {
         v->refused += w->count;
         w->backoff_ms = FULL_MS;
-        bool is_stuck = !only_deletes(w) && env_now(v->node->env) < v->deletes_first_until;
+        bool is_stuck = !shrinks && env_now(v->node->env) < v->deletes_first_until;
         return err_set(e, is_stuck ? ERR_DISK_FULL : ERR_SERVER_IS_BUSY,
                        "the disk is nearly full, and earlier writes wait for room in the cluster: "
                        "nothing was done; if this lasts, delete keys or free other space");
@@ -260,7 +253,7 @@ void node_eventual_write(void *self, struct region_write *w)
     if (w->rc == ERR_OK)
         w->rc = eventual_set_up_once(v, &w->error);
     if (w->rc == ERR_OK)
-        w->rc = region_admit_write(v->node->regions, w, /* grows */ !only_deletes(w));
+        w->rc = region_admit_write(v->node->regions, w);
     if (w->rc == ERR_OK)
         w->rc = accept_request(v, w);
     if (w->rc != ERR_OK)

@@ -327,6 +327,7 @@ static void write_here(struct fan_out_part *p)
                                          .bodies = here->bodies,
                                          .count = p->count,
                                          .deadline = s->deadline,
+                                         .write_class = region_class_of(here->commands, p->count),
                                          .continues_batch = continues_batch(s),
                                          .is_charged = write_of(s)->request->is_charged,
                                          .zone = s->zone,

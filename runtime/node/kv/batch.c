@@ -217,7 +217,7 @@ void kv_handle_batch(void *user, const struct node_call *call)
     op->write.commands = op->commands;
     op->write.bodies = op->bodies;
     op->write.count = (uint32_t)count;
-    op->write.when_full = false; /* a pooled operation still has data of its last request */
+    op->write.write_class = region_class_of(op->commands, op->write.count);
     op->write.continues_batch = context.continues_batch;
     op->write.is_charged = !m->restored;
     op->write.trace = call->request->trace;

@@ -271,7 +271,7 @@ void kv_handle_write(void *user, const struct node_call *call)
     op->write.commands = &op->command;
     op->write.bodies = &op->body;
     op->write.count = 1;
-    op->write.when_full = false; /* a pooled operation still has data of its last request */
+    op->write.write_class = region_class_of(&op->command, 1);
     op->write.continues_batch = false;
     op->write.is_charged = true;
     op->write.trace = call->request->trace;

@@ -19,7 +19,7 @@ TEST(kv_put_becomes_one_command_with_the_bytes_of_the_request)
     get.context = &context;
     get.key = q.key;
     /* The get only leaves stale data in a pooled kv_op, which the put reuses. In the union of a kv_op, the get's stamp
-     * overlaps the put's `when_full`. fake_write() checks that the handler has cleared `when_full`. */
+     * overlaps the put's class. fake_write() checks that the handler has set that. */
     send(f, NET_RAW_GET, &get.base);
     send(f, NET_RAW_PUT, &q.base);
     CHECK_EQ(f->writes, 1);

@@ -405,7 +405,7 @@ static void propose(struct procedure_queue *q)
     w->commands = commit->entry.commands;
     w->bodies = commit->entry.bodies;
     w->count = commit->entry.count;
-    commit->hold.may_grow = !q->batch.stage.limits.is_disk_full;
+    w->write_class = q->batch.stage.limits.is_disk_full ? WRITE_SHRINKS : WRITE_GROWS;
     w->deadline = env_now(q->owner->node->env) + HOLD_NS;
     q->sent = commit;
     q->next = &q->commits[commit == &q->commits[0]];
@@ -549,7 +549,6 @@ static struct region_hold *begin_batch(struct procedure_queue *q)
     h->granted = granted;
     h->ns = (uint32_t)q->id[1];
     h->write = (struct region_write){ .deadline = env_now(q->owner->node->env) + HOLD_NS,
-                                      .when_full = true, /* run.c decides for each call */
                                       .done = hold_ended };
     return h;
 }

@@ -112,7 +112,7 @@ static void propose(struct served *s)
                                       .bodies = &s->body_bytes,
                                       .count = 1,
                                       .deadline = s->call.request->deadline,
-                                      .when_full = true,
+                                      .write_class = WRITE_UPKEEP,
                                       .done = written };
     region_propose(s->node->regions, &s->write);
 }

@@ -33,9 +33,10 @@ void node_calls_add(struct node_calls *calls, const struct node_method *rows, si
 /* ---- The memory of writes -------------------------------------------------------------------- */
 
 enum {
-    SMALL_BODY_BYTES = 512, /* with SMALL_WRITE_BYTES: a renewal of a lease always passes */
+    SMALL_BODY_BYTES = 512, /* with SMALL_WRITE_BYTES: a write that is not worth counting */
     SMALL_WRITE_BYTES = 8 << 10,
-    LIGHT_BYTES = 256 << 10, /* a namespace always gets this much */
+    RENEWAL_BYTES_MAX = 64 << 10, /* no larger write is decoded to see whether it renews a lease */
+    LIGHT_BYTES = 256 << 10,      /* a namespace always gets this much */
     TXN_ITEM_BYTES = 1024,  /* a check or write: its message, its op, and the lists of an attempt */
     BATCH_ITEM_BYTES = 512, /* a command, its form for the namespace's mode, and its result */
     BACKOFF_MS = 50,
@@ -78,6 +79,13 @@ static void count_charge(const struct node_call *c, int64_t sign)
     account_hold(calls->writes.account, &calls->writes.counted, all > bodies ? all - bodies : 0);
 }
 
+static bool renews_lease(const struct node_call *c, uint64_t bytes)
+{
+    const struct node_method *m = c->served->method;
+    return m->class_of != NULL && bytes <= RENEWAL_BYTES_MAX &&
+           m->class_of(c->request->body) == WRITE_RENEWS;
+}
+
 /* Returns false if there is no room. A quarter of the memory is for reads and small writes. No write needs more than
  * half of the rest to be free, and a namespace's first one may exceed the limit, so that none waits for ever. */
 static bool charge(struct node_call *c)
@@ -90,7 +98,8 @@ static bool charge(struct node_call *c)
         return true;
     uint64_t limit = calls->writes.account->limit / 4 * 3, held = pool_held(pool, c->ns);
     uint64_t needed = held == 0 ? 0 : bytes < limit / 2 ? bytes : limit / 2;
-    if (held + bytes > LIGHT_BYTES && !pool_has_room(pool, c->ns, needed, limit)) {
+    if (held + bytes > LIGHT_BYTES && !pool_has_room(pool, c->ns, needed, limit) &&
+        !renews_lease(c, bytes)) {
         if (calls->by_namespace != NULL)
             tally_add(calls->by_namespace, c->ns, TALLY_REFUSALS, 1);
         return false;

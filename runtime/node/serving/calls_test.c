@@ -40,6 +40,12 @@ static void keep_call(void *self, const struct node_call *call)
     *(struct node_call *)self = *call;
 }
 
+/* A request of these tests renews a lease if its writes are "l". */
+static enum write_class class_of(struct bytes body)
+{
+    return body.data[body.len - 1] == 'l' ? WRITE_RENEWS : WRITE_GROWS;
+}
+
 static const struct node_method methods[] = {
     NODE_METHOD(NET_RAW_PUT, "RawPut", keep_call, NEEDS_WRITE_KEY, GATEWAY_ALLOWED, REPEAT_UNSAFE,
                 AUDIT_NEVER),
@@ -47,7 +53,8 @@ static const struct node_method methods[] = {
                 AUDIT_NEVER),
     NODE_METHOD(NET_APPEND_ASSERTION, "AppendAssertion", keep_call, NEEDS_WRITE_ALL,
                 GATEWAY_ALLOWED, REPEAT_SAFE, AUDIT_NEVER),
-    NODE_METHOD(NET_TXN, "Txn", keep_call, NEEDS_TXN, GATEWAY_ALLOWED, REPEAT_UNSAFE, AUDIT_NEVER),
+    NODE_METHOD(NET_TXN, "Txn", keep_call, NEEDS_TXN, GATEWAY_ALLOWED, REPEAT_UNSAFE, AUDIT_NEVER,
+                .class_of = class_of),
     NODE_METHOD(NET_ADMIN, "Admin", keep_call, NEEDS_VERB, GATEWAY_REFUSED, REPEAT_UNSAFE,
                 AUDIT_NEVER, .may_wait = true),
 };
@@ -287,6 +294,18 @@ TEST(writes_count_as_decoded_and_leave_memory_for_other_namespaces)
             pb_append_bytes(&nets[i].body, PB_TXN_REQUEST_WRITES, BYTES("w"));
         running[i] = begin(&calls, &nets[i]);
         CHECK_EQ(nets[i].reply.len == 0, cases[i].runs);
+    }
+    for (int is_large = 0; is_large < 2; is_large++) { /* a large one is not even decoded */
+        struct net_call renewal = { .method = NET_TXN };
+        pb_append_u64(&renewal.body, PB_TXN_REQUEST_NAMESPACE_ID, 2);
+        for (int k = 0; k < (is_large ? 100 : 30); k++)
+            pb_append_bytes(&renewal.body, PB_TXN_REQUEST_WRITES, BYTES("l"));
+        struct node_call call = begin(&calls, &renewal);
+        CHECK_EQ(renewal.reply.len > 0, is_large);
+        if (!is_large)
+            node_call_fail(&call, ERR_CONFLICT, "", 0);
+        buf_free(&renewal.body);
+        buf_free(&renewal.reply);
     }
     CHECK(calls.writes.held.used > (2 * 370 + 2000) * 1024);
     CHECK(memory.used > memory.limit / 2 && memory.used <= memory.limit / 4 * 3);

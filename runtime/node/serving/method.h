@@ -5,7 +5,9 @@
  * The server, the checks of rights, forwarding, the audit log and the metrics all read this row. */
 #pragma once
 
+#include "base/buf.h"
 #include "net/method.h"
+#include "sharing/write_class.h"
 
 #include <stdint.h>
 
@@ -70,6 +72,8 @@ struct node_method {
     bool may_wait;     /* requests take long on purpose, so the list of slow ones leaves them out */
     /* Requests wait for data that does not exist yet, so the caller's rights are checked again before the response. */
     bool is_long_poll;
+    /* Decodes a request for its class. Only a method that renews leases needs it: those pass without memory. */
+    enum write_class (*class_of)(struct bytes body);
     const void *variant; /* for a handler that serves several methods */
 };
 

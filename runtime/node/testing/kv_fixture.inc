@@ -101,7 +101,7 @@ static void fake_write(void *self, struct region_write *w)
     f->writes++;
     f->count = w->count;
     f->deadline = w->deadline;
-    CHECK(!w->when_full);
+    CHECK_EQ(w->write_class, region_class_of(w->commands, w->count));
     for (uint32_t i = 0; i < w->count && i < 8; i++) {
         f->commands[i] = w->commands[i];
         f->bodies[i] = w->bodies[i];

@@ -201,7 +201,7 @@ static void propose(struct txn_commit *c, const struct region_info *region)
                                 .bodies = &c->body,
                                 .count = 1,
                                 .deadline = c->call.request->deadline,
-                                .when_full = !txn_ops_need_space(r->ops, r->count),
+                                .write_class = r->write_class,
                                 .is_charged = !c->is_charged, /* during an election */
                                 .zone = c->call.request->zone,
                                 .done = written };
@@ -269,21 +269,15 @@ static bool admit(struct txn_commit *c)
     return c->is_admitted;
 }
 
-/* Each key is an operation. The renewal of a lease is free, because its holder would lose the lease. */
+/* Each key is an operation. */
 static err_t charge(struct txn_commit *c, struct err *e)
 {
     const struct txn_request *r = &c->request;
-    const PbTxnRequest *m = r->message;
-    unsigned flags = m->n_writes > 0 ? QUOTA_GOES_FIRST : 0; /* if all are deletes */
     c->is_charged = true;
-    if (m->n_writes == 1 && m->writes[0]->kind == TXN_WRITE_TOUCH && m->n_checks <= 2 &&
-        !r->has_ranges)
+    if (!write_class_has_quota(r->write_class))
         return ERR_OK;
-    for (size_t i = 0; i < m->n_writes; i++)
-        flags = m->writes[i]->kind == TXN_WRITE_DELETE ? flags : 0;
-    flags |= txn_ops_need_space(r->ops, r->count) ? QUOTA_GROWS : 0;
-    return region_admit(c->txn->node->regions, m->namespace_id, r->count, flags,
-                        &c->write.backoff_ms, e);
+    return region_admit(c->txn->node->regions, r->message->namespace_id, r->count,
+                        write_class_quota_flags(r->write_class), &c->write.backoff_ms, e);
 }
 
 static void try_once(struct txn_pause *pause)

@@ -121,7 +121,7 @@ void node_txn_write(void *self, struct region_write *w)
                                        .bodies = bodies,
                                        .count = w->count,
                                        .deadline = w->deadline,
-                                       .when_full = true,
+                                       .write_class = w->write_class,
                                        .continues_batch = w->continues_batch,
                                        .is_charged = w->is_charged,
                                        .zone = w->zone,
@@ -130,8 +130,6 @@ void node_txn_write(void *self, struct region_write *w)
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++) {
         commands[i] = w->commands[i];
-        if (commands[i].kind == COMMAND_RAW_PUT || commands[i].kind == COMMAND_CAS)
-            p->region.when_full = false;
         rc = translate(p->txn, &commands[i], &p->encoded[i], e);
         bodies[i] = buf_bytes(&p->encoded[i]);
     }

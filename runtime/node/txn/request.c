@@ -158,6 +158,16 @@ static err_t order_keys(struct txn_request *r, struct err *e)
                : ERR_OK;
 }
 
+/* A renewal touches the key of its lease, and may check who holds that. */
+static enum write_class class_of(const struct txn_request *r, size_t bytes)
+{
+    enum { RENEWAL_CHECKS_MAX = 2, RENEWAL_BYTES_MAX = 16 << 10 };
+    const PbTxnRequest *q = r->message;
+    bool renews = q->n_writes == 1 && q->writes[0]->kind == TXN_WRITE_TOUCH && !r->has_ranges &&
+                  q->n_checks <= RENEWAL_CHECKS_MAX && bytes <= RENEWAL_BYTES_MAX;
+    return renews ? WRITE_RENEWS : txn_ops_class(r->ops, r->count);
+}
+
 err_t txn_request_decode(struct bytes in, struct arena *arena, struct txn_request *r, struct err *e)
 {
     *r = (struct txn_request){ 0 };
@@ -192,5 +202,18 @@ err_t txn_request_decode(struct bytes in, struct arena *arena, struct txn_reques
         rc = add_leases(r, e);
     for (uint32_t i = 0; i < q->n_checks && rc == ERR_OK; i++)
         rc = add_check(r, i, e);
-    return rc == ERR_OK ? order_keys(r, e) : rc;
+    if (rc != ERR_OK)
+        return rc;
+    r->write_class = class_of(r, in.len);
+    return order_keys(r, e);
+}
+
+enum write_class txn_request_class(struct bytes in)
+{
+    struct arena arena;
+    struct txn_request r;
+    arena_init(&arena, PB_ARENA_BYTES_MAX, NULL, 0);
+    err_t rc = txn_request_decode(in, &arena, &r, &(struct err){ 0 });
+    arena_free(&arena);
+    return rc == ERR_OK ? r.write_class : WRITE_GROWS;
 }

@@ -4,6 +4,7 @@
 #include "model/txn_wire.h"
 #include "decode/message.h"
 #include "proto/txnpb.h"
+#include "sharing/write_class.h"
 #include "txn/step.h"
 
 /* A lease is one more check. Its op has this index plus that of its write. Regions record the index of a failed check
@@ -22,6 +23,7 @@ struct txn_request {
     uint32_t count;
     struct bytes primary; /* the lowest written key; without writes, the key of the first check */
     bool has_ranges, has_add, has_ttl;
+    enum write_class write_class;
     struct {
         const char *name; /* NULL: none */
         uint64_t max, have;
@@ -31,3 +33,5 @@ struct txn_request {
 /* The result lives in the arena. ERR_INVALID_ARGUMENT; ERR_TOO_LARGE. */
 MUST_USE err_t txn_request_decode(struct bytes in, struct arena *arena, struct txn_request *ret,
                                   struct err *e);
+/* Decodes a request only for its class. An invalid one counts as growing. */
+enum write_class txn_request_class(struct bytes in);

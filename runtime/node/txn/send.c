@@ -66,12 +66,32 @@ uint32_t txn_part_count(const struct node_txn *t, const struct txn_op *ops, uint
     return count;
 }
 
-bool txn_ops_need_space(const struct txn_op *ops, uint32_t count)
+enum write_class txn_ops_class(const struct txn_op *ops, uint32_t count)
 {
-    for (uint32_t i = 0; i < count; i++)
-        if (ops[i].write == TXN_WRITE_PUT || ops[i].write == TXN_WRITE_ADD || ops[i].timer.id != 0)
-            return true;
-    return false;
+    uint32_t writes = 0, deletes = 0;
+    for (const struct txn_op *op = ops; op < ops + count; op++) {
+        if (op->write == TXN_WRITE_PUT || op->write == TXN_WRITE_ADD || op->timer.id != 0)
+            return WRITE_GROWS;
+        writes += op->write != 0;
+        deletes += op->write == TXN_WRITE_DELETE;
+    }
+    return deletes > 0 && deletes == writes ? WRITE_SHRINKS : WRITE_KEEPS_SIZE;
+}
+
+/* Only the sender knows whether the transaction grows the data: the step may have a small part of it. */
+static enum write_class class_of_step(const struct command *command, bool may_grow)
+{
+    struct txn_step step;
+    bool is_valid = txn_step_decode(command->value, &step);
+    assert(is_valid);
+    if (txn_step_ends_locks(step.kind))
+        return WRITE_ENDS_LOCKS;
+    return may_grow ? WRITE_GROWS : step.kind == TXN_LOCK ? WRITE_SHRINKS : WRITE_UPKEEP;
+}
+
+static bool grows(const struct txn_send *s)
+{
+    return !s->shrinks && txn_ops_class(s->ops, s->count) == WRITE_GROWS;
 }
 
 /* ---- The leader --------------------------------------------------------------------------- */
@@ -197,11 +217,13 @@ static struct proposed *proposed_new(struct node_txn *t, uint64_t deadline, stru
 }
 
 /* Runs p->command, or ends with p->write.rc. `hlc` and `since` are those of a TxnStepRequest. */
-static void propose(struct proposed *p, uint64_t hlc, uint64_t since)
+static void propose(struct proposed *p, uint64_t hlc, uint64_t since, bool may_grow)
 {
     struct node_txn *t = p->txn;
     struct region_write *w = &p->write;
     uint64_t above = w->rc == ERR_OK ? stamp_to_exceed(hlc, &p->command) : 0;
+    if (w->rc == ERR_OK)
+        w->write_class = class_of_step(&p->command, may_grow);
     /* a stamp of another store is too far ahead for a moment at most */
     if (above != 0 && region_hlc_observe(t->node->regions, above, &w->error) != ERR_OK)
         w->rc = ERR_UNAVAILABLE;
@@ -231,9 +253,8 @@ void txn_handle_step(void *self, const struct node_call *call)
         return;
     }
     p->body = from_pb(q->command);
-    w->when_full = q->when_full;
     w->rc = command_decode(COMMAND_TXN, p->body, &p->command, &w->error);
-    propose(p, q->hlc, q->since);
+    propose(p, q->hlc, q->since, /* may_grow */ !q->when_full);
 }
 
 /* ---- The sender --------------------------------------------------------------------------- */
@@ -297,11 +318,10 @@ static void run_here(struct fan_out_part *part)
     p->call.served = node_calls_find(&n->calls, NET_TXN_STEP);
     p->call.began = env_now(n->env);
     p->part = part;
-    p->write.when_full = s->shrinks || !txn_ops_need_space(s->ops, s->count);
     if (make_command(part, &p->command, &p->own_body, &p->write.error) != ERR_OK)
         p->write.rc = ERR_INVALID_ARGUMENT; /* as from another store */
     p->body = buf_bytes(&p->own_body);
-    propose(p, s->above, s->since);
+    propose(p, s->above, s->since, grows(s));
 }
 
 static void encode_request(const struct fan_out_part *part, struct buf *request)
@@ -312,8 +332,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *request)
     /* after an error the request stays empty, and the leader refuses it */
     if (make_command(part, &command, &body, NULL) == ERR_OK)
         PB_ENCODE(request, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
-                              .since = s->since,
-                              .when_full = s->shrinks || !txn_ops_need_space(s->ops, s->count)));
+                              .since = s->since, .when_full = !grows(s)));
     buf_free(&body);
 }
 

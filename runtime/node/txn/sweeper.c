@@ -600,7 +600,7 @@ static void sweep(struct range *r, struct agenda_entry **entries, size_t count, 
                                       .bodies = &t->body,
                                       .count = 1,
                                       .deadline = env_now(n->env) + TIMEOUT_NS,
-                                      .when_full = true,
+                                      .write_class = WRITE_UPKEEP,
                                       .announce_at_once = true,
                                       .done = swept };
     region_propose(n->regions, &t->write);

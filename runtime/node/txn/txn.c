@@ -13,6 +13,7 @@
 #include "sending/fan_out.h"
 #include "fields/kvrpc.h"
 #include "queues.h"
+#include "request.h"
 #include "reserve.h"
 
 enum { PAUSE_DOUBLINGS = 6 };
@@ -186,7 +187,7 @@ err_t txn_pause_long(struct node_txn *t, struct txn_pause *p, uint64_t deadline,
 
 static const struct node_method methods[] = {
     NODE_METHOD(NET_TXN, "Txn", txn_handle_commit, NEEDS_TXN, GATEWAY_ALLOWED, REPEAT_UNSAFE,
-                AUDIT_NEVER),
+                AUDIT_NEVER, .class_of = txn_request_class),
     NODE_METHOD(NET_TXN_READ, "TxnRead", txn_handle_page, NEEDS_READ_KEYS, GATEWAY_ALLOWED,
                 REPEAT_SAFE, AUDIT_NEVER, .returns_page = true),
     NODE_METHOD(NET_SNAPSHOT, "Snapshot", txn_handle_snapshot, NEEDS_USER, GATEWAY_ALLOWED,

@@ -251,10 +251,12 @@ bool region_has_room_to_lock(struct region_store *rs, uint64_t region, uint64_t 
            able > voters / 2;
 }
 
-err_t region_disk_space_admit(struct region *r, struct region_write *w, bool grows)
+err_t region_disk_space_admit(struct region *r, struct region_write *w)
 {
     struct region_store *rs = r->rs;
-    if ((grows || !w->is_urgent) && !passes_pause(rs, grows, w->cost)) {
+    /* Calls that have run before the disk was full only wait. At their next run, those that shrink the data pass. */
+    bool may_grow = w->write_class == WRITE_GROWS, grows = may_grow && w->hold == NULL;
+    if ((grows || !region_write_is_urgent(w)) && !passes_pause(rs, grows, w->cost)) {
         rs->stats.refused_disk++;
         return err_set(
             &w->error, ERR_DISK_FULL,
@@ -270,10 +272,8 @@ err_t region_disk_space_admit(struct region *r, struct region_write *w, bool gro
                        "another way (deletes and reads are served)",
                        (uintmax_t)((needed + hundredth - 1) / hundredth));
     }
-    if (w->is_urgent)
+    if (region_write_is_urgent(w))
         return ERR_OK;
-    /* Calls that have run before the disk was full only wait. At their next run, those that shrink the data pass. */
-    bool may_grow = grows || (w->hold != NULL && w->hold->may_grow);
     const struct region_link *other = short_voter(r, w->cost, may_grow);
     if (grows && is_full(other)) {
         rs->stats.refused_disk++;

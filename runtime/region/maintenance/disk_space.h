@@ -42,7 +42,7 @@ void region_disk_space_exhausted(struct region_store *rs);
 /* True if this store, or that of another member, has no room for writes. */
 bool region_disk_space_member_is_full(const struct region *r);
 /* For a leader. Returns ERR_DISK_FULL or ERR_SERVER_IS_BUSY, and sets the write's error, if it has no room. */
-MUST_USE err_t region_disk_space_admit(struct region *r, struct region_write *w, bool grows);
+MUST_USE err_t region_disk_space_admit(struct region *r, struct region_write *w);
 /* For a follower. Returns how many of the first `n` entries of an append have room. They count as received. */
 uint32_t region_disk_space_take_entries(struct region *r, const struct raft_msg *m, uint32_t n);
 struct region_disk_report region_disk_space_report(const struct region_store *rs);

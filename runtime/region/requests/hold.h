@@ -16,8 +16,7 @@ struct region_hold {
      * commands, or with an error at any earlier time. ERR_EPOCH_NOT_MATCH: the hold was broken. */
     struct region_write write;
     void (*granted)(struct region_hold *h);
-    uint32_t ns;   /* of its commands, and of all that it reads */
-    bool may_grow; /* its commands were not made for a full disk */
+    uint32_t ns; /* of its commands, and of all that it reads */
 
     size_t bytes_max; /* set before `granted`: of all commands, each with STORAGE_COMMAND_HEADER */
 
@@ -34,8 +33,8 @@ void region_hold(struct region_store *rs, uint64_t region, struct region_hold *h
  * `granted` is not called: the hold counts as granted once `earlier` has ended with ERR_OK, and must be released
  * after any other end. False, and no `done`: another write is between the two, or the region has changed. */
 MUST_USE bool region_hold_behind(struct region_hold *h, const struct region_hold *earlier);
-/* These two end a granted hold whose `done` was not called. The caller sets the commands of `write` for the first; all
- * their keys must be in the region. The second returns false if the hold was broken. */
+/* These two end a granted hold whose `done` was not called. For the first, the caller sets the commands and class of
+ * `write`; all their keys must be in the region. The second returns false if the hold was broken. */
 void region_hold_propose(struct region_hold *h);
 bool region_hold_release(struct region_hold *h);
 

@@ -154,7 +154,7 @@ static void let_pass(struct region *r, uint64_t window, uint64_t now)
     uint64_t blocked = 0, held = 0;
     list_for_each_safe(node, &r->writes.queue) {
         struct region_write *w = container_of(node, struct region_write, node);
-        if ((w->namespaces & (w->is_urgent ? held : blocked)) != 0 || w->count == 0 ||
+        if ((w->namespaces & (region_write_is_urgent(w) ? held : blocked)) != 0 || w->count == 0 ||
             w->not_before > now || !region_share_enter(r, w, window)) {
             first_waiting = first_waiting != NULL ? first_waiting : node;
             blocked |= w->namespaces;
@@ -490,7 +490,7 @@ static void end_writes(struct region *r, struct region_proposal *p, uint32_t slo
         w->apply = apply;
         w->slot = slot;
         count_write(rs, w);
-        if (!w->is_urgent && w->hold == NULL)
+        if (!region_write_is_urgent(w) && w->hold == NULL)
             forecast_note(&r->writes.forecast, w->ns, w->ahead, w->began, rs->applier.batch.ended);
         region_share_applied(r, w);
         region_load_note_write(r, w);
@@ -561,7 +561,7 @@ static void refuse_late_writes(struct region *r, uint64_t now)
     list_for_each_safe(node, &r->writes.queue) {
         struct region_write *w = container_of(node, struct region_write, node);
         if (w->hold == NULL && w->deadline > now && now > w->began &&
-            (links_are_full || !w->is_urgent) &&
+            (links_are_full || !region_write_is_urgent(w)) &&
             w->deadline - now < (now - w->began) / (links_are_full ? 1 : 7)) {
             list_remove(node);
             list_push_back(&late, node);
@@ -632,17 +632,6 @@ void region_propose_close(struct region_store *rs)
 
 /* ---- Proposing ---------------------------------------------------------------------------- */
 
-/* Returns true if the write is accepted although the disk is full: it only deletes, or `when_full` is set. */
-static bool is_accepted_when_full(const struct region_write *w)
-{
-    if (w->when_full)
-        return true;
-    for (uint32_t i = 0; i < w->count; i++)
-        if (w->commands[i].kind != COMMAND_RAW_DELETE && w->commands[i].kind != COMMAND_CAS_DELETE)
-            return false;
-    return true;
-}
-
 /* For a command whose first key is in the region. */
 static bool holds_last_key(const struct region *r, const struct command *c)
 {
@@ -708,12 +697,12 @@ static err_t check_limits(struct region *r, struct region_write *w)
     /* regions that wait for their links leave half of both limits to the others */
     if ((rs->stats.uncommitted - w->count > rs->config.uncommitted_max / 2 ||
          rs->stats.uncommitted_bytes - w->cost > rs->config.uncommitted_bytes_max / 2) &&
-        !w->is_urgent && !region_share_is_light(rs, w) && region_flow_entry_bytes(r) == 0)
+        !region_write_is_urgent(w) && !region_share_is_light(rs, w) &&
+        region_flow_entry_bytes(r) == 0)
         return refuse_for_links(w, rs->config.busy_backoff_ms);
-    bool grows = !is_accepted_when_full(w);
-    err_t rc = region_disk_space_admit(r, w, grows);
+    err_t rc = region_disk_space_admit(r, w);
     if (rc == ERR_OK)
-        rc = region_admit_write(rs, w, grows);
+        rc = region_admit_write(rs, w);
     return rc == ERR_OK ? region_throttle_admit(r, w) : rc;
 }
 
@@ -733,9 +722,9 @@ static void hasten_earlier_writes(struct region *r, const struct region_write *w
 static void enqueue(struct region *r, struct region_write *w)
 {
     struct list *next = &r->writes.queue;
-    for (; w->is_urgent && next->prev != &r->writes.queue; next = next->prev) {
+    for (; region_write_is_urgent(w) && next->prev != &r->writes.queue; next = next->prev) {
         const struct region_write *earlier = container_of(next->prev, struct region_write, node);
-        if (earlier->is_urgent || earlier->hold != NULL ||
+        if (region_write_is_urgent(earlier) || earlier->hold != NULL ||
             earlier->cost <= REGION_SMALL_WRITE_BYTES)
             break;
     }
@@ -764,7 +753,6 @@ static void write_begin(struct region_write *w, struct region_hold *hold)
     w->error.msg[0] = 0;
     w->cost = 0;
     w->not_before = w->window = w->ns = 0;
-    w->is_urgent = false;
 }
 
 static void add_cost(struct region_write *w)

@@ -1,5 +1,7 @@
 #include "region_int.h"
 
+#include <assert.h>
+
 #include "base/container.h"
 #include "txn/step.h"
 
@@ -7,20 +9,12 @@
 #define REST_MAX_NS (100 * MS)   /* longer work has mostly waited */
 enum { WINDOW_NS_PER_BYTE = 8 }; /* so distance alone does not slow a region below 125 MB/s */
 
-static bool ends_lock_or_renews_lease(const struct command *c)
+enum write_class region_class_of(const struct command *commands, uint32_t count)
 {
-    struct txn_step step;
-    struct txn_op op;
-    bool touches = false;
-    if (c->kind != COMMAND_TXN || !txn_step_decode(c->value, &step))
-        return false;
-    while (step.kind == TXN_COMMIT && c->value.len <= REGION_SMALL_WRITE_BYTES &&
-           txn_take_op(&step.ops, &op)) {
-        if (op.write != 0 && op.write != TXN_WRITE_TOUCH)
-            return false;
-        touches |= op.write != 0;
-    }
-    return touches || txn_step_ends_locks(step.kind);
+    for (const struct command *c = commands; c < commands + count; c++)
+        if (c->kind != COMMAND_RAW_DELETE && c->kind != COMMAND_CAS_DELETE)
+            return WRITE_GROWS;
+    return WRITE_SHRINKS;
 }
 
 /* False for a step of work that has begun, and for a batch: that is undetermined if only some of its regions refuse. */
@@ -35,7 +29,7 @@ static bool is_whole_request(const struct region_write *w)
 
 static uint64_t owner_of(const struct region_write *w)
 {
-    return (uint64_t)w->is_urgent << 32 | w->ns;
+    return (uint64_t)region_write_is_urgent(w) << 32 | w->ns;
 }
 
 static void count(struct region_store *rs, const struct region_write *w, int64_t sign)
@@ -50,13 +44,13 @@ void region_share_begin(struct region_store *rs, struct region_write *w)
 {
     struct region_shares *s = &rs->shares;
     uint32_t ns = w->ns = region_is_system_command(w->commands) ? 0 : w->commands->namespace_id;
-    w->is_urgent = ns == 0 || (w->when_full && ends_lock_or_renews_lease(w->commands));
+    assert(!w->is_charged || write_class_is_of_clients(w->write_class));
     w->ahead = pool_held(&s->commands, owner_of(w));
     count(rs, w, 1);
     if (ns == 0)
         return;
     /* A flood may send nothing new while it waits. */
-    if (w->began < s->shared_until && !w->is_urgent &&
+    if (w->began < s->shared_until && !region_write_is_urgent(w) &&
         s->bytes.used - pool_held(&s->bytes, ns) > rs->config.limits.link_bytes)
         s->shared_until = w->began + SHARED_NS;
     else if (ns != s->last_writer && s->last_writer != 0)
@@ -82,7 +76,7 @@ err_t region_share_check(struct region *r, struct region_write *w)
                        by_count ? "region.uncommitted_max" : "region.uncommitted_bytes_max",
                        w->backoff_ms);
     }
-    if (w->is_urgent ||
+    if (region_write_is_urgent(w) ||
         !forecast_is_late(&r->writes.forecast, w->ns, w->ahead, w->deadline, w->began) ||
         !is_whole_request(w))
         return ERR_OK;
@@ -126,13 +120,13 @@ err_t region_admit(struct region_store *rs, uint32_t ns, uint32_t ops, unsigned 
 /* Another store passes on restored rows like the writes of clients. */
 static bool is_charged(const struct region_write *w, const struct command *c)
 {
-    return w->is_charged && c->kind != COMMAND_ROW;
+    return w->is_charged && write_class_has_quota(w->write_class) && c->kind != COMMAND_ROW;
 }
 
-err_t region_admit_write(struct region_store *rs, struct region_write *w, bool grows)
+err_t region_admit_write(struct region_store *rs, struct region_write *w)
 {
     unsigned flags =
-        (grows ? QUOTA_GROWS : 0) | (!grows || w->continues_batch ? QUOTA_GOES_FIRST : 0);
+        write_class_quota_flags(w->write_class) | (w->continues_batch ? QUOTA_GOES_FIRST : 0);
     err_t rc = ERR_OK;
     for (const struct command *c = w->commands; c < w->commands + w->count && rc == ERR_OK; c++)
         if (is_charged(w, c))
@@ -185,7 +179,7 @@ void region_share_rest(struct region_store *rs, uint32_t ns, uint64_t began, uin
 /* The commands of a hold are separate calls. */
 static bool is_bulk(const struct region_write *w)
 {
-    return w->cost > REGION_SMALL_WRITE_BYTES && w->hold == NULL && !w->is_urgent;
+    return w->cost > REGION_SMALL_WRITE_BYTES && w->hold == NULL && !region_write_is_urgent(w);
 }
 
 void region_share_applied(struct region *r, const struct region_write *w)
@@ -213,7 +207,7 @@ uint64_t region_share_window(const struct region *r, uint64_t now)
 bool region_share_enter(struct region *r, struct region_write *w, uint64_t window)
 {
     uint64_t id = r->serial << 32 | w->ns;
-    if (window == UINT64_MAX || w->window != 0 || w->is_urgent)
+    if (window == UINT64_MAX || w->window != 0 || region_write_is_urgent(w))
         return true;
     double held = (double)pool_held(&r->rs->shares.windows, id);
     if (held >= (double)window * quota_weight(&r->rs->quotas, w->ns) ||

@@ -9,7 +9,7 @@
  * Bulk work (large writes and long scans) also keeps the CPUs busy. So beside another writer it *rests* after a full
  * window or a large page, twice as long as it has worked. Only one namespace rests, so two bulk loads take turns.
  *
- * *Urgent* writes are the system's rows, small renewals of leases, and steps that end locks. Those of each namespace
+ * *Urgent* writes are the system's rows, renewals of leases, and steps that end locks. Those of each namespace
  * have their own share of the pools, and no window. They pass large writes, but never a hold of their namespace. */
 #pragma once
 
@@ -28,7 +28,13 @@ struct region_shares {
     struct env_timer rest;
 };
 
-/* Counts a write whose `cost` and `began` are set, and sets `ns` and `is_urgent`. */
+/* A hold has no namespace until its commands are proposed, and is never urgent. */
+static inline bool region_write_is_urgent(const struct region_write *w)
+{
+    return w->hold == NULL && (w->ns == 0 || write_class_is_urgent(w->write_class));
+}
+
+/* Counts a write whose `cost` and `began` are set, and sets `ns`. */
 void region_share_begin(struct region_store *rs, struct region_write *w);
 void region_share_end(struct region_store *rs, struct region_write *w);
 /* Returns ERR_SERVER_IS_BUSY if the counted write exceeds the share of its namespace, or would end too late. */

@@ -38,8 +38,12 @@ static void step_start(struct machine *m, struct put *p, uint32_t ns, enum txn_s
     p->body = bytes_from(memcpy(p->bytes, body.data, body.len), body.len);
     CHECK_OK(command_decode(COMMAND_TXN, p->body, &p->command, &e), e);
     p->write =
-        (struct region_write){ &p->command,       &p->body,        1, env_now(m->env) + SECOND,
-                               .when_full = true, .done = put_done };
+        (struct region_write){ &p->command,
+                               &p->body,
+                               1,
+                               env_now(m->env) + SECOND,
+                               .write_class = kind == TXN_COMMIT ? WRITE_RENEWS : WRITE_ENDS_LOCKS,
+                               .done = put_done };
     region_propose(m->regions, &p->write);
     buf_free(&ops);
     buf_free(&body);

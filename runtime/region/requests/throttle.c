@@ -36,8 +36,7 @@ static uint64_t debt_of(struct region *r, uint64_t now)
 err_t region_throttle_admit(struct region *r, struct region_write *w)
 {
     struct region_store *rs = r->rs;
-    /* The PD and the steps that end locks must go on. A hold has `when_full` only because its calls check for space. */
-    if (w->when_full && w->hold == NULL)
+    if (!write_class_is_throttled(w->write_class))
         return ERR_OK;
     uint64_t now = w->began, debt = debt_of(r, now);
     /* the commands of a hold are separate calls, not a batch */

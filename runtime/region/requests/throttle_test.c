@@ -127,7 +127,11 @@ TEST(writes_that_the_cluster_needs_pass_at_any_debt)
     put_start(m, &p, "k", "v", 10 * SECOND);
     CHECK(p.done && p.write.rc == ERR_SERVER_IS_BUSY && p.write.backoff_ms > 0);
     p.done = false;
-    p.write.when_full = true;
+    p.write.write_class = WRITE_SHRINKS; /* tombstones need compactions too */
+    region_propose(m->regions, &p.write);
+    CHECK(p.done && p.write.rc == ERR_SERVER_IS_BUSY);
+    p.done = false;
+    p.write.write_class = WRITE_UPKEEP;
     region_propose(m->regions, &p.write);
     wait_for(c, &p);
     CHECK_EQ(p.write.rc, ERR_OK);

@@ -427,6 +427,7 @@ static inline void put_propose(struct machine *m, struct put *p, enum command_ki
                                       .bodies = &p->body,
                                       .count = 1,
                                       .deadline = env_now(m->env) + timeout_ns,
+                                      .write_class = region_class_of(&p->command, 1),
                                       .done = put_done };
     region_propose(m->regions, &p->write);
     env_timer_start(m->env, &m->kick, 0);
