@@ -4,7 +4,7 @@ add_subdirectory(import)
 add_layer(cli USES base model sharing import eventual txn assert backup recover env uv fields proto decode client client_assertion net pd script storage config tls node sim_world sim_check sim_cluster sim_storm sim_replay
   LINKS PkgConfig::libedit PkgConfig::libsodium PkgConfig::libzstd
   FACE cli.h
-  SOURCES run.c fork_tied.c primitives.c primitives_data.c primitives_process.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
+  SOURCES run.c fork_tied.c hosted.c primitives.c primitives_data.c primitives_process.c connect.c password.c text.c show.c data/input.c data/jsonl.c new_file.c policy/policy_files.c progress.c stream.c editor.c
           admin.c backup/backup_create.c backup/backup_chain.c backup/backup_disk.c backup/backup_settings.c backup/backup_inspect.c cert.c config.c console.c data/kv.c data/kv_dump.c data/kv_load.c data/kv_range.c node.c policy/policy.c policy/policy_folder.c recover.c backup/restore.c backup/restore_buckets.c backup/restore_rows.c sim.c local_node.c
           date.c data/at.c data/expiry.c data/indexed.c data/load_options.c data/resume.c
           repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c

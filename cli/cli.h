@@ -44,6 +44,7 @@ struct cli_option {
 };
 
 struct cli;
+struct program_host;
 struct cli_command {
     const char *name;      /* one or two words: "tso", "kv put"; NULL ends a list */
     const char *arguments; /* placeholders of the arguments in help texts: "KEY VALUE|-" */
@@ -92,9 +93,10 @@ struct cli {
     /* After this call Ctrl-C sets the returned flag instead of ending the program. With `and_sigterm` the signals
      * SIGTERM and SIGHUP do the same (main.c). */
     volatile sig_atomic_t *(*catch_interrupts)(bool and_sigterm);
-    const char *commit;  /* from which the program was built; NULL or "": not known */
-    struct flotilla *db; /* set by cli_connect() */
-    uint32_t ns;         /* namespace id, set by cli_namespace() */
+    struct program_host *host; /* of a simulated machine; NULL: the operating system */
+    const char *commit;        /* from which the program was built; NULL or "": not known */
+    struct flotilla *db;       /* set by cli_connect() */
+    uint32_t ns;               /* namespace id, set by cli_namespace() */
 };
 
 /* ---- run.c: the command line ---- */
@@ -126,6 +128,16 @@ int cli_flush(struct cli *cli, int code);
  * `*code` is the exit code. */
 bool cli_number(struct cli *cli, const char *what, const char *text, uint64_t max, uint64_t *ret,
                 int *code);
+
+/* ---- hosted.c: the operating system, or cli->host ---- */
+
+uint64_t cli_now_ms(const struct cli *cli);    /* on a clock that never goes back */
+uint64_t cli_wall_ms(const struct cli *cli);   /* since 1970 */
+void cli_sleep(const struct cli *cli, int ms); /* a signal ends it early */
+/* Like cli->catch_interrupts(). NULL: there is no such function. */
+volatile sig_atomic_t *cli_catch_interrupts(const struct cli *cli, bool and_sigterm);
+/* Like cli_main(), on a simulated machine. Only the commands for repositories and admin verbs may run there. */
+int cli_main_on(struct program_host *host, int argc, char **argv);
 
 /* ---- connect.c: connections to a node ---- */
 

@@ -14,6 +14,7 @@
 #include "client/call.h"
 #include "password.h"
 #include "progress.h"
+#include "sim_cluster/program_host.h"
 
 /* Returns true if `error` says that the node's scripts lack the admin verb that the command needs. Always false
  * for `flotilla admin VERB`: there the user types the verb, so an unknown verb is probably a typo. */
@@ -120,7 +121,7 @@ static bool tries_again(struct cli *cli, struct outage *o, const struct flotilla
         char limit[32] = "without a time limit";
         if (cli->wait_ms != CLI_WAIT_FOREVER)
             snprintf(limit, sizeof limit, "for %u s", (cli->wait_ms + 999) / 1000);
-        o->interrupted = cli->catch_interrupts(/* and_sigterm */ false);
+        o->interrupted = cli_catch_interrupts(cli, /* and_sigterm */ false);
         cli_warn(cli, "%s\nwaiting %s until a node answers", error->message, limit);
     }
     nanosleep(&(struct timespec){ .tv_nsec = PAUSE_MS * 1000000L }, NULL);
@@ -163,7 +164,8 @@ int cli_connect(struct cli *cli)
     struct outage outage = { .counted_ms = progress_now() };
     int rc;
     do
-        rc = flotilla_open(&options, &cli->db, &error);
+        rc = cli->host != NULL ? cli->host->connect(cli->host, &options, &cli->db, &error)
+                               : flotilla_open(&options, &cli->db, &error);
     while (rc != FLOTILLA_OK && tries_again(cli, &outage, &error));
     explicit_bzero(password, sizeof password);
     if (rc == FLOTILLA_OK && cli->command != NULL && cli_given(cli, "bypass-indexes") != NULL)

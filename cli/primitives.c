@@ -23,6 +23,7 @@
 #include "script/merge.h"
 #include "script/program.h"
 #include "script/shard.h"
+#include "sim_cluster/program_host.h"
 #include "sim_replay/replay.h"
 
 extern const struct embedded_file cli_scripts[];
@@ -302,8 +303,7 @@ PRIMITIVE(flush)
 /* From now on, Ctrl-C makes sleep_for() fail. */
 PRIMITIVE(catch_interrupts)
 {
-    if (r->cli->catch_interrupts != NULL)
-        r->interrupted = r->cli->catch_interrupts(value_get_bool(in, "and_sigterm", false));
+    r->interrupted = cli_catch_interrupts(r->cli, value_get_bool(in, "and_sigterm", false));
     return CLI_OK;
 }
 
@@ -552,7 +552,7 @@ PRIMITIVE(open_stream)
     const struct tls_foreign_config tls = { kept_field(r, in, "host"), kept_field(r, in, "certs"),
                                             value_get_bool(in, "is_anonymous", false) };
     bool is_encrypted = tls.certs != NULL || value_get_bool(in, "is_encrypted", false);
-    r->interrupted = r->cli->catch_interrupts(/* and_sigterm */ true);
+    r->interrupted = cli_catch_interrupts(r->cli, /* and_sigterm */ true);
     stream_close(s);
     *s = (struct stream){ .cli = r->cli,
                           .interrupted = r->interrupted,
@@ -667,10 +667,13 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
     static const struct primitive *const lists[] = { primitives, primitives_data,
                                                      primitives_process };
     struct run *r = user;
+    struct program_host *host = r->cli->host;
+    value_put_map(ret);
+    if (host != NULL && host->before(host, name, in, ret))
+        return;
     FILE *err = r->cli->err;
     FILE *nowhere = value_get_bool(in, "is_quiet", false) ? fopen("/dev/null", "we") : NULL;
     r->cli->err = nowhere != NULL ? nowhere : err;
-    value_put_map(ret);
     value_put_list(&r->texts);
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++)
         for (const struct primitive *p = lists[i]; p->name != NULL; p++)
@@ -680,23 +683,48 @@ static void run_primitive(void *user, const char *name, const struct value *in, 
     r->cli->err = err;
     if (nowhere != NULL)
         fclose(nowhere);
+    if (host != NULL)
+        host->after(host, name, in, ret);
+}
+
+/* Calls lua/main.lua. Returns its result, which the caller frees. NULL: it has raised an error, which was printed. */
+static struct value *run_main(struct run *r, const struct value *argument)
+{
+    struct program_host *host = r->cli->host;
+    size_t replacing = host != NULL ? host->script_count : 0, count = 0;
+    struct embedded_file *files = must_calloc(replacing + cli_scripts_count, sizeof *files);
+    struct value *result = NULL;
+    struct err e = { 0 };
+    for (; count < replacing; count++)
+        files[count] = host->scripts[count];
+    for (const struct embedded_file *f = cli_scripts; f < cli_scripts + cli_scripts_count; f++) {
+        bool is_replaced = false;
+        for (size_t i = 0; i < replacing; i++)
+            is_replaced |= strcmp(files[i].name, f->name) == 0;
+        if (!is_replaced)
+            files[count++] = *f;
+    }
+    const struct script_program program = { files, count, run_primitive, r };
+    if (script_program_run(&program, argument, &result, &e) != ERR_OK)
+        cli_warn(r->cli, "%s", e.msg);
+    if (host != NULL && result == NULL)
+        host->has_crashed = true;
+    free(files);
+    return result;
 }
 
 int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
 {
     struct run r = { .cli = cli, .count = count, .words = words, .kept_texts.kind = VALUE_MAP };
-    const struct script_program program = { cli_scripts, cli_scripts_count, run_primitive, &r };
-    struct value line = { .kind = VALUE_MAP }, *result = NULL;
-    struct err e = { 0 };
+    struct value line = { .kind = VALUE_MAP };
     progress_begin(&r.progress, cli->err, /* total */ 0);
     value_set_bool(&line, "wants_help", wants_help);
     struct value *list = value_set(&line, "words");
     value_put_list(list);
     for (int i = 0; i < count; i++)
         value_put_text(value_add(list), words[i]);
-    int code = script_program_run(&program, &line, &result, &e) == ERR_OK
-                   ? (int)result->number
-                   : cli_fail(cli, CLI_FAILED, "%s", e.msg);
+    struct value *result = run_main(&r, &line);
+    int code = result != NULL ? (int)result->number : CLI_FAILED;
     cli->command = NULL;
     sim_replay_close(r.replay);
     for (size_t i = 0; i < sizeof r.streams / sizeof *r.streams; i++)
@@ -710,12 +738,8 @@ int cli_run_in_lua(struct cli *cli, int count, char **words, bool wants_help)
 int cli_ask_lua(struct cli *cli, const struct value *request, struct value *ret)
 {
     struct run r = { .cli = cli, .kept_texts.kind = VALUE_MAP };
-    const struct script_program program = { cli_scripts, cli_scripts_count, run_primitive, &r };
-    struct value *result = NULL;
-    struct err e = { 0 };
-    int code = script_program_run(&program, request, &result, &e) == ERR_OK
-                   ? (int)value_get_number(result, "code", CLI_FAILED)
-                   : cli_fail(cli, CLI_FAILED, "%s", e.msg);
+    struct value *result = run_main(&r, request);
+    int code = (int)value_get_number(result, "code", CLI_FAILED);
     if (ret != NULL && value_get(result, "value") != NULL)
         value_put_copy(ret, value_get(result, "value"));
     value_free(result);

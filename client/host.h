@@ -1,7 +1,8 @@
 /* What a handle uses in place of the operating system when it runs on a simulated machine. Not installed.
  *
  * Such a handle has no TLS, descriptor or thread. Its owner calls flotilla_process() and client_keeper_process() after
- * each event of a socket, and when they are due. Blocking functions may run only as tasks. */
+ * each event of a socket, and when they are due. Blocking functions may run only as tasks, unless the host has
+ * wait(). */
 #pragma once
 
 #include <sys/uio.h>
@@ -25,6 +26,8 @@ struct client_host {
     /* Shows the response to each attempt before the handle acts on it. `reply` NULL: the connection was lost. */
     void (*attempted)(struct client_host *h, const struct client_op *op,
                       const struct client_reply *reply);
+    /* Returns after an event of a socket, or after `timeout_ms` (-1: no limit). May be NULL. */
+    void (*wait)(struct client_host *h, int timeout_ms);
 };
 
 /* Like flotilla_open(). `host` must outlive the handle; NULL: the operating system. */

@@ -72,7 +72,7 @@ err_t backup_read_fd(void *user, void *to, size_t len, size_t *got, struct err *
 
 int backup_open(struct cli *cli, const char *name, struct backup_source *ret)
 {
-    ret->interrupted = cli->catch_interrupts(/* and_sigterm */ false);
+    ret->interrupted = cli_catch_interrupts(cli, /* and_sigterm */ false);
     ret->fd = strcmp(name, "-") == 0 ? fileno(cli->in) : open(name, O_RDONLY | O_CLOEXEC);
     struct stat st;
     if (ret->fd < 0 || fstat(ret->fd, &st) != 0)
@@ -168,11 +168,11 @@ int backup_chain_open_sealed(struct cli *cli, const struct value *streams,
         struct file *f = &c->files[c->count++];
         struct bytes name = value_get_bytes(s, "name", BYTES(""));
         f->name = must_format("%.*s", (int)name.len, (const char *)name.data);
-        f->source =
-            (struct backup_source){ .fd = -1,
-                                    .size = value_get_u64(s, "bytes", 0),
-                                    .interrupted = cli->catch_interrupts(/* and_sigterm */ false) };
-        f->sealed = sealed_new(s, f->source.interrupted);
+        f->source = (struct backup_source){ .fd = -1,
+                                            .size = value_get_u64(s, "bytes", 0),
+                                            .interrupted = cli_catch_interrupts(
+                                                cli, /* and_sigterm */ false) };
+        f->sealed = sealed_new(s, cli->host, f->source.interrupted);
     }
     return finish_opening(c, CLI_OK, /* allow_incremental */ false, ret);
 }

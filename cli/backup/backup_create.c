@@ -9,13 +9,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/random.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "backup_chain.h"
@@ -277,12 +275,9 @@ static void give_up(struct backup *b, err_t rc, const char *why);
 static void take_begin_response(struct backup *b)
 {
     const PbBackupBeginResponse *m = b->begun;
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
     b->head = (struct backup_head){ .id = m->id,
                                     .stamp = m->stamp,
-                                    .created_ms = (uint64_t)now.tv_sec * 1000 +
-                                                  (uint64_t)now.tv_nsec / 1000000,
+                                    .created_ms = cli_wall_ms(b->cli),
                                     .cluster = from_pb(m->cluster_id),
                                     .program = BYTES("flotilla"),
                                     .namespaces = b->namespaces };
@@ -537,7 +532,7 @@ static bool read_rows(struct backup *b)
     struct block blocks[BLOCKS] = { 0 };
     size_t count = 0;
     backup_fetch_free(b->fetch);
-    b->fetch = backup_fetch_new(b->cli->db, b->begun);
+    b->fetch = backup_fetch_new(b->cli, b->begun);
     for (struct backup_rows *rows; (rows = next_rows(b)) != NULL; count++) {
         struct block *oldest = &blocks[count % BLOCKS];
         if (!b->has_sums && b->result != NULL)
@@ -656,7 +651,7 @@ static bool prepare_retry(struct backup *b, int attempts)
     cli_fail(b->cli, /* warning only */ 0, "%s\nrestarting the backup from the current state",
              b->read_error);
     /* A damaged store needs a moment to hand over its leaderships. A signal ends the pause. */
-    (void)poll(NULL, 0, RETRY_MS << (attempts < 4 ? attempts - 1 : 3));
+    cli_sleep(b->cli, RETRY_MS << (attempts < 4 ? attempts - 1 : 3));
     if (b->target.sealed != NULL) {
         sealed_rewind(b->target.sealed);
         return true;
@@ -765,7 +760,8 @@ static void finish_sealed(struct backup *b)
 static struct backup *backup_new(struct cli *cli)
 {
     struct backup *b = must_calloc(1, sizeof *b);
-    (void)!nice(10); /* a node on the same machine comes first */
+    if (cli->host == NULL)
+        (void)!nice(10); /* a node on the same machine comes first */
     b->cli = cli;
     return b;
 }
@@ -775,7 +771,7 @@ static int create(struct cli *cli, struct backup *b)
 {
     if (b->code == CLI_OK)
         b->code = cli_connect(cli);
-    b->interrupted = cli->catch_interrupts(/* and_sigterm */ true);
+    b->interrupted = cli_catch_interrupts(cli, /* and_sigterm */ true);
     b->target.interrupted = b->interrupted;
     if (b->code == CLI_OK)
         b->code = target_open(cli, &b->target);
@@ -833,8 +829,8 @@ int backup_create_sealed(struct cli *cli, const char *folder, const struct value
     struct backup *b = backup_new(cli);
     b->result = ret;
     b->target = (struct target){ .name = folder, .fd = -1 };
-    b->target.sealed =
-        sealed_new(value_get(order, "stream"), cli->catch_interrupts(/* and_sigterm */ true));
+    b->target.sealed = sealed_new(value_get(order, "stream"), cli->host,
+                                  cli_catch_interrupts(cli, /* and_sigterm */ true));
     memcpy(b->sums_key, value_get(order, "sums_key")->bytes.data, sizeof b->sums_key);
     b->previous_sums = value_get_bytes(since, "sums", BYTES(""));
     b->previous.stamp = value_get_u64(since, "stamp", 0);

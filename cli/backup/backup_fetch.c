@@ -13,7 +13,6 @@
 #include "client/call.h"
 #include "decode/message.h"
 #include "net/method.h"
-#include "progress.h"
 
 enum {
     REGIONS_AT_ONCE = 6,
@@ -36,11 +35,11 @@ struct region {
 };
 
 struct backup_fetch {
-    struct flotilla *db;
+    const struct cli *cli;
     const PbBackupBeginResponse *begun;
     bool is_sorted;               /* until then only the first row of each region is read */
     size_t bytes;                 /* in the lists of all regions */
-    uint64_t kept_alive;          /* progress_now() */
+    uint64_t kept_alive;          /* cli_now_ms() */
     struct err error;             /* the first one */
     size_t unconfirmed, disputed; /* complete regions */
     size_t current, count;
@@ -49,9 +48,9 @@ struct backup_fetch {
 
 void backup_fetch_wait_for_begin(struct cli *cli, const volatile sig_atomic_t *interrupted)
 {
-    uint64_t notice_at = progress_now() + NOTICE_MS;
+    uint64_t notice_at = cli_now_ms(cli) + NOTICE_MS;
     while (flotilla_pending(cli->db) > 0 && !*interrupted) {
-        if (progress_now() >= notice_at) {
+        if (cli_now_ms(cli) >= notice_at) {
             cli_fail(
                 cli, /* warning only */ 0,
                 "the backup waits until every region has a leader that answers: see flotilla region check");
@@ -61,13 +60,13 @@ void backup_fetch_wait_for_begin(struct cli *cli, const volatile sig_atomic_t *i
     }
 }
 
-struct backup_fetch *backup_fetch_new(struct flotilla *db, const PbBackupBeginResponse *begun)
+struct backup_fetch *backup_fetch_new(const struct cli *cli, const PbBackupBeginResponse *begun)
 {
     size_t count = 0;
     for (size_t i = 0; i < begun->n_parts; i++)
         count += begun->parts[i]->regions;
     struct backup_fetch *f = must_calloc(1, sizeof *f + count * sizeof f->regions[0]);
-    f->db = db;
+    f->cli = cli;
     f->begun = begun;
     for (size_t i = 0; i < begun->n_parts; i++)
         for (uint32_t index = 0; index < begun->parts[i]->regions; index++) {
@@ -152,7 +151,7 @@ static void request_rows(struct backup_fetch *f, struct region *r)
               PB(BackupReadRequest, .id = f->begun->id, .store = r->store, .region = r->index,
                  .after = to_pb(buf_bytes(&r->after)), .bytes_max = f->is_sorted ? ROWS_BYTES : 1));
     r->busy = true;
-    if (flotilla_request_near(f->db, r->ns, flotilla_bytes(r->key.data, r->key.len),
+    if (flotilla_request_near(f->cli->db, r->ns, flotilla_bytes(r->key.data, r->key.len),
                               NET_BACKUP_READ, flotilla_bytes(body.data, body.len), READ_MS,
                               on_response, r, &error) != FLOTILLA_OK)
         on_response(r, error.code, error.message, FLOTILLA_NONE);
@@ -162,9 +161,9 @@ static void request_rows(struct backup_fetch *f, struct region *r)
 /* A store deletes the rows that it keeps for the backup after two minutes without a request. */
 static void keep_alive(struct backup_fetch *f)
 {
-    if (progress_now() - f->kept_alive < KEEP_ALIVE_MS)
+    if (cli_now_ms(f->cli) - f->kept_alive < KEEP_ALIVE_MS)
         return;
-    f->kept_alive = progress_now();
+    f->kept_alive = cli_now_ms(f->cli);
     for (size_t i = 0; i < f->begun->n_parts; i++) {
         const PbBackupPart *part = f->begun->parts[i];
         struct buf body = { 0 };
@@ -172,8 +171,8 @@ static void keep_alive(struct backup_fetch *f)
             continue;
         PB_ENCODE(&body,
                   PB(BackupReadRequest, .id = f->begun->id, .store = part->store, .bytes_max = 1));
-        (void)flotilla_request(f->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len), READ_MS,
-                               NULL, NULL, NULL);
+        (void)flotilla_request(f->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
+                               READ_MS, NULL, NULL, NULL);
         buf_free(&body);
     }
 }
@@ -218,7 +217,7 @@ err_t backup_fetch_next(struct backup_fetch *f, struct backup_rows **ret, bool *
             (f->bytes < AHEAD_BYTES || list_empty(&first[i].rows)))
             request_rows(f, &first[i]);
     keep_alive(f);
-    flotilla_wait(f->db, *ret != NULL || *end ? 0 : 100);
+    flotilla_wait(f->cli->db, *ret != NULL || *end ? 0 : 100);
     return ERR_OK;
 }
 

@@ -19,8 +19,9 @@ struct backup_rows {
 };
 
 struct backup_fetch;
+struct cli;
 /* `begun` is borrowed until the last call before backup_fetch_free(). */
-struct backup_fetch *backup_fetch_new(struct flotilla *db, const PbBackupBeginResponse *begun);
+struct backup_fetch *backup_fetch_new(const struct cli *cli, const PbBackupBeginResponse *begun);
 /* The handle must be closed, or have no pending requests. NULL is allowed. */
 void backup_fetch_free(struct backup_fetch *f);
 /* Waits up to 100 ms for the next rows, which the caller frees; NULL: none have arrived. Sets `*end` after the last
@@ -38,6 +39,5 @@ struct backup_confirmed backup_fetch_confirmed(const struct backup_fetch *f);
 /* Returns true if a restore has locked a namespace (model/restore_mark.h), which so has only a part of its rows. */
 bool backup_fetch_is_half_restored(const struct backup_fetch *f);
 
-struct cli;
 /* Waits for the response to BackupBegin, and says why if that takes long: the node keeps trying for a minute. */
 void backup_fetch_wait_for_begin(struct cli *cli, const volatile sig_atomic_t *interrupted);

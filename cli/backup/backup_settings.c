@@ -4,12 +4,10 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "admin.h"
 #include "model/mode.h"
 #include "base/must.h"
-#include "progress.h"
 
 enum {
     RETRY_MS = 30000, /* for how long a command with a temporary error is repeated */
@@ -23,12 +21,11 @@ enum {
 static int run_with_retries(const struct cli *cli, const char *verb, const char *arguments,
                             char **text, struct flotilla_error *error)
 {
-    const struct timespec pause = { .tv_nsec = PAUSE_MS * 1000000L };
-    uint64_t began = progress_now();
+    uint64_t began = cli_now_ms(cli);
     while (flotilla_admin(cli->db, verb, arguments, text, error) != FLOTILLA_OK) {
-        if (!admin_is_temporary(error) || progress_now() - began >= RETRY_MS)
+        if (!admin_is_temporary(error) || cli_now_ms(cli) - began >= RETRY_MS)
             return error->code;
-        nanosleep(&pause, NULL);
+        cli_sleep(cli, PAUSE_MS);
     }
     return FLOTILLA_OK;
 }

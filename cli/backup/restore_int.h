@@ -53,7 +53,7 @@ struct batch {
     uint64_t answered;     /* all rows with lower sequence numbers have been answered */
     bool busy;             /* it was sent and has no result yet, or waits to be sent again */
     bool again;            /* wait_briefly() sends it again, because its result is unknown */
-    uint64_t first_sent;   /* in ms, on the clock of progress_now() */
+    uint64_t first_sent;   /* in ms, on the clock of cli_now_ms() */
 };
 
 struct restore {
@@ -69,7 +69,7 @@ struct restore {
     struct {
         uint32_t ns;             /* 0: there is no mark */
         struct bytes restore_id; /* of this process */
-        uint64_t checked;        /* when it was last read, on the clock of progress_now() */
+        uint64_t checked;        /* when it was last read, on the clock of cli_now_ms() */
         bool is_reading;         /* after Ctrl-C the read goes on until the handle is closed */
         struct flotilla_error error;
         bool is_replaced; /* another restore has changed or removed it */

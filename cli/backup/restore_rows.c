@@ -43,16 +43,16 @@ void restore_stop_if_replaced(struct restore *r)
                                      .ns = r->mark.ns,
                                      .key = FLOTILLA_TEXT(BACKUP_MARK) };
     struct flotilla_error *error = &r->mark.error;
-    uint64_t began = progress_now();
+    uint64_t began = cli_now_ms(r->cli);
     if (r->mark.ns == 0 || began - r->mark.checked < MARK_CHECK_MS || !may_continue(r))
         return;
     do {
-        r->mark.checked = progress_now();
+        r->mark.checked = cli_now_ms(r->cli);
         r->mark.is_reading = flotilla_submit(r->cli->db, &get, on_mark, r, error) == FLOTILLA_OK;
         while (r->mark.is_reading && !*r->interrupted)
             flotilla_wait(r->cli->db, 100);
     } while ((error->code == FLOTILLA_UNAVAILABLE || error->code == FLOTILLA_DEADLINE_EXCEEDED) &&
-             may_continue(r) && progress_now() - began < WRITE_MS);
+             may_continue(r) && cli_now_ms(r->cli) - began < WRITE_MS);
     if (may_continue(r) && error->code != FLOTILLA_OK)
         r->code = cli_error(r->cli, error);
 }
@@ -107,12 +107,12 @@ static void batch_done(void *user, int code, const char *message, struct flotill
     b->busy = false;
     /* If the result is unknown, for example because a region's leader has changed, the batch is sent again. Rows that
      * are written twice change nothing. */
-    bool again = code == FLOTILLA_UNDETERMINED && progress_now() - b->first_sent < WRITE_MS;
+    bool again = code == FLOTILLA_UNDETERMINED && cli_now_ms(r->cli) - b->first_sent < WRITE_MS;
     if (code == FLOTILLA_SERVER_IS_BUSY) { /* compactions may take minutes to catch up */
         if (!r->has_waited)
             cli_warn(r->cli, "waiting for the cluster, which is busy: %s", message);
         again = r->has_waited = true;
-        b->first_sent = progress_now();
+        b->first_sent = cli_now_ms(r->cli);
     }
     if (again && may_continue(r)) {
         b->busy = b->again = true;
@@ -165,7 +165,7 @@ static void send_filling_batch(struct restore *r)
     restore_stop_if_replaced(r);
     if (!may_continue(r))
         return;
-    b->first_sent = progress_now();
+    b->first_sent = cli_now_ms(r->cli);
     send_batch(b);
     r->filling = NULL;
     flotilla_process(r->cli->db);
@@ -341,7 +341,7 @@ static bool is_writing(const struct restore *r)
 
 void restore_copy_rows(struct restore *r)
 {
-    struct backup_job job = { 0 };
+    struct backup_job job = { .is_inline = r->cli->host != NULL };
     struct bytes rows;
     for (bool end = !may_continue(r); !end;) {
         int code = backup_chain_rows(r->chain, &rows, &end);

@@ -39,7 +39,7 @@ static struct restore *restore_new(struct cli *cli, const struct value *order)
 {
     struct restore *r = must_calloc(1, sizeof *r);
     r->cli = cli;
-    r->interrupted = cli->catch_interrupts(/* and_sigterm */ false);
+    r->interrupted = cli_catch_interrupts(cli, /* and_sigterm */ false);
     r->client = value_get_u64(order, "client", 0);
     r->last_number = value_get_u64(order, "number", 0);
     r->code = cli_connect(cli);
@@ -57,10 +57,10 @@ static struct restore *restore_new(struct cli *cli, const struct value *order)
 static int restore_end(struct restore *r)
 {
     struct cli *cli = r->cli;
-    uint64_t began = progress_now();
+    uint64_t began = cli_now_ms(cli);
     if (r->code == CLI_OK && *r->interrupted)
         r->code = cli_fail(cli, CLI_INTERRUPTED, "interrupted");
-    while (cli->db != NULL && flotilla_pending(cli->db) > 0 && progress_now() - began < END_MS)
+    while (cli->db != NULL && flotilla_pending(cli->db) > 0 && cli_now_ms(cli) - began < END_MS)
         flotilla_wait(cli->db, 100);
     if (cli->db != NULL && flotilla_pending(cli->db) > 0) {
         flotilla_close(cli->db);

@@ -75,7 +75,7 @@ static bool lasts(int code)
 err_t changes_request(struct cli *cli, const char *name, const struct value *request,
                       struct value *ret, int *code, struct err *e)
 {
-    const volatile sig_atomic_t *interrupted = cli->catch_interrupts(/* and_sigterm */ true);
+    const volatile sig_atomic_t *interrupted = cli_catch_interrupts(cli, /* and_sigterm */ true);
     struct waiting w = { .method = methods, .ret = ret };
     struct buf body = { 0 };
     while (strcmp(w.method->name, name) != 0)

@@ -105,7 +105,7 @@ static err_t stop_beating(struct call *c)
 {
     kill((pid_t)c->in[0].number, SIGKILL);
     waitpid((pid_t)c->in[0].number, NULL, 0);
-    *c->cli->catch_interrupts(/* and_sigterm */ true) = 0;
+    *cli_catch_interrupts(c->cli, /* and_sigterm */ true) = 0;
     return ERR_OK;
 }
 
@@ -261,7 +261,7 @@ static err_t rclone(struct call *c)
 
 static err_t write_stream(struct call *c)
 {
-    struct sealed *s = sealed_new(&c->in[0], c->transfer.interrupted);
+    struct sealed *s = sealed_new(&c->in[0], c->cli->host, c->transfer.interrupted);
     err_t rc = sealed_write(s, c->bytes[1], &c->e);
     if (rc == ERR_OK)
         rc = sealed_finish(s, c->ret, &c->e);
@@ -271,7 +271,7 @@ static err_t write_stream(struct call *c)
 
 static err_t read_stream(struct call *c)
 {
-    struct sealed *s = sealed_new(&c->in[0], c->transfer.interrupted);
+    struct sealed *s = sealed_new(&c->in[0], c->cli->host, c->transfer.interrupted);
     uint8_t more[4096];
     size_t got = 0;
     err_t rc;
@@ -284,7 +284,7 @@ static err_t read_stream(struct call *c)
 
 static err_t digest_stream(struct call *c)
 {
-    struct sealed *s = sealed_new(&c->in[0], c->transfer.interrupted);
+    struct sealed *s = sealed_new(&c->in[0], c->cli->host, c->transfer.interrupted);
     struct progress progress;
     progress_begin(&progress, c->cli->err, value_get_u64(&c->in[0], "bytes", 0));
     err_t rc = sealed_digest(s, &progress, c->ret, &c->e);
@@ -445,7 +445,8 @@ int repository_mechanism(struct cli *cli, const struct value *in, struct value *
     struct call c = { .cli = cli,
                       .in = arguments->items,
                       .ret = value_set(ret, "result"),
-                      .transfer.interrupted = cli->catch_interrupts(/* and_sigterm */ true) };
+                      .transfer.host = cli->host,
+                      .transfer.interrupted = cli_catch_interrupts(cli, /* and_sigterm */ true) };
     err_t rc = ERR_UNIMPLEMENTED;
     assert(arguments->count <= ARGUMENTS_MAX);
     for (size_t i = 0; i < arguments->count; i++) {

@@ -41,11 +41,13 @@ void sealed_recipient(struct bytes secret, uint8_t ret[SEALED_KEY_BYTES])
     crypto_scalarmult_base(ret, secret.data);
 }
 
-struct sealed *sealed_new(const struct value *description, const volatile sig_atomic_t *interrupted)
+struct sealed *sealed_new(const struct value *description, struct program_host *host,
+                          const volatile sig_atomic_t *interrupted)
 {
     struct sealed *s = must_have(aligned_alloc(alignof(struct sealed), sizeof *s));
     memset(s, 0, sizeof *s);
     value_put_copy(&s->description, description);
+    s->file.host = host;
     s->file.interrupted = interrupted;
     s->file_bytes = value_get_u64(description, "file_bytes", 0);
     s->bytes = value_get_u64(description, "bytes", 0);

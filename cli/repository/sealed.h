@@ -19,7 +19,7 @@ void sealed_recipient(struct bytes secret, uint8_t ret[SEALED_KEY_BYTES]);
 
 struct sealed;
 /* Copies the description. To be written it needs `path`, `file_bytes` and `recipient`; to be read, also `secret`. */
-struct sealed *sealed_new(const struct value *description,
+struct sealed *sealed_new(const struct value *description, struct program_host *host,
                           const volatile sig_atomic_t *interrupted);
 void sealed_free(struct sealed *s); /* NULL is allowed */
 /* Begins again at the first byte. A writer gets a new key. It overwrites no file: if it has finished one, the number of

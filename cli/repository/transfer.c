@@ -15,6 +15,7 @@
 #include "base/u64.h"
 #include "fork_tied.h"
 #include "progress.h"
+#include "sim_cluster/program_host.h"
 #include "watchdog.h"
 
 enum {
@@ -144,9 +145,11 @@ static err_t wait_for_rclone(struct transfer *t, struct err *e)
 
 static void begin(struct transfer *t, const char *path)
 {
-    *t = (struct transfer){
-        .interrupted = t->interrupted, .path = must_format("%s", path), .fd = -1, .log = -1
-    };
+    *t = (struct transfer){ .host = t->host,
+                            .interrupted = t->interrupted,
+                            .path = must_format("%s", path),
+                            .fd = -1,
+                            .log = -1 };
 }
 
 /* rclone 1.60 finds an earlier version of a file only through its folder. */
@@ -169,6 +172,11 @@ static err_t start_download(struct transfer *t, uint64_t offset, struct err *e)
 err_t transfer_open(struct transfer *t, const char *path, uint64_t offset, struct err *e)
 {
     begin(t, path);
+    if (t->host != NULL) {
+        err_t rc = t->host->read_file(t->host, path, &t->hosted.content, e);
+        t->hosted.at = u64_min(offset, t->hosted.content.len);
+        return rc;
+    }
     if (!transfer_is_local(path))
         return start_download(t, offset, e);
     WATCHDOG_FOR_BLOCK();
@@ -181,6 +189,8 @@ err_t transfer_open(struct transfer *t, const char *path, uint64_t offset, struc
 err_t transfer_create(struct transfer *t, const char *path, struct err *e)
 {
     begin(t, path);
+    if ((t->hosted.is_new = t->host != NULL))
+        return ERR_OK;
     if (!transfer_is_local(path))
         return start_rclone(t, (const char *[]){ "rclone", "rcat", path, NULL }, STDIN_FILENO, -1,
                             e);
@@ -190,25 +200,36 @@ err_t transfer_create(struct transfer *t, const char *path, struct err *e)
     return t->fd >= 0 ? ERR_OK : err_errno(e, errno, "could not write %s", path);
 }
 
-static ssize_t read_file(int fd, void *to, size_t len)
+static ssize_t read_file(struct transfer *t, void *to, size_t len)
 {
+    if (t->host != NULL) {
+        len = u64_min(len, t->hosted.content.len - t->hosted.at);
+        if (len > 0)
+            memcpy(to, t->hosted.content.data + t->hosted.at, len);
+        t->hosted.at += len;
+        return (ssize_t)len;
+    }
     WATCHDOG_FOR_BLOCK();
-    return read(fd, to, len);
+    return read(t->fd, to, len);
 }
 
-static ssize_t write_file(int fd, struct bytes bytes)
+static ssize_t write_file(struct transfer *t, struct bytes bytes)
 {
+    if (t->host != NULL) {
+        must_append(&t->hosted.content, bytes);
+        return (ssize_t)bytes.len;
+    }
     WATCHDOG_FOR_BLOCK();
-    ssize_t n = write(fd, bytes.data, bytes.len);
+    ssize_t n = write(t->fd, bytes.data, bytes.len);
     if (n > 0) /* one long sync at the end would delay a node on the same disk */
-        (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+        (void)sync_file_range(t->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     return n;
 }
 
 err_t transfer_read(struct transfer *t, void *to, size_t len, size_t *got, struct err *e)
 {
     while (!*t->interrupted) {
-        ssize_t n = t->rclone != 0 ? read(t->fd, to, len) : read_file(t->fd, to, len);
+        ssize_t n = t->rclone != 0 ? read(t->fd, to, len) : read_file(t, to, len);
         if (n >= 0) {
             *got = (size_t)n;
             note_progress(t, *got);
@@ -228,7 +249,7 @@ err_t transfer_write(struct transfer *t, struct bytes bytes, struct err *e)
     while (bytes.len > 0) {
         if (*t->interrupted)
             return err_set(e, ERR_CANCELLED, "interrupted");
-        ssize_t n = t->rclone != 0 ? write(t->fd, bytes.data, bytes.len) : write_file(t->fd, bytes);
+        ssize_t n = t->rclone != 0 ? write(t->fd, bytes.data, bytes.len) : write_file(t, bytes);
         int error = errno;
         if (n >= 0) {
             bytes = bytes_from(bytes.data + n, bytes.len - (size_t)n);
@@ -264,7 +285,9 @@ err_t transfer_sync_folder(const char *path, struct err *e)
 err_t transfer_finish(struct transfer *t, struct err *e)
 {
     err_t rc = ERR_OK;
-    if (t->partial != NULL) {
+    if (t->hosted.is_new) {
+        rc = t->host->write_file(t->host, t->path, buf_bytes(&t->hosted.content), e);
+    } else if (t->partial != NULL) {
         WATCHDOG_FOR_BLOCK();
         rc = fsync(t->fd) == 0 && rename(t->partial, t->path) == 0
                  ? transfer_sync_folder(t->path, e)
@@ -294,7 +317,8 @@ void transfer_abort(struct transfer *t)
         close(t->log);
     free(t->path);
     free(t->partial);
-    *t = (struct transfer){ .interrupted = t->interrupted };
+    buf_free(&t->hosted.content);
+    *t = (struct transfer){ .host = t->host, .interrupted = t->interrupted };
 }
 
 static err_t finish_or_abort(struct transfer *t, err_t rc, struct err *e)

@@ -8,13 +8,21 @@
 
 #include "base/value.h"
 
-/* One file that is being read or written. The caller sets `interrupted`, and zeroes the rest. */
+struct program_host;
+
+/* One file that is being read or written. The caller sets `host` and `interrupted`, and zeroes the rest. */
 struct transfer {
+    struct program_host *host; /* has the files in a simulation; else NULL */
     const volatile sig_atomic_t *interrupted;
     char *path;    /* NULL: it is closed */
     char *partial; /* the name of a local file while it is written */
     int fd, log;   /* `log`: the standard error of rclone */
     pid_t rclone;  /* 0: none runs */
+    struct {
+        struct buf content;
+        size_t at; /* of the next read */
+        bool is_new;
+    } hosted;
     struct {
         uint64_t idle_ms; /* spent waiting since the last progress */
         uint64_t moved;   /* bytes since then */

@@ -122,8 +122,9 @@ static void offer(struct model *m, unsigned per_ms, unsigned ms, uint32_t timeou
     struct flotilla_op put = { .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = FLOTILLA_TEXT("k") };
     struct flotilla_error e;
     m->now = SECOND;
-    m->host = (struct client_host){ now_of,      now_of,      open_socket,  no_error,
-                                    take_frames, give_frames, close_socket, ignore };
+    m->host =
+        (struct client_host){ now_of,      now_of,       open_socket, no_error,       take_frames,
+                              give_frames, close_socket, ignore,      /* wait */ NULL };
     CHECK_EQ(client_open_on(&m->host, &o, &m->db, &e), FLOTILLA_OK);
     struct flotilla_op call = { .kind = FLOTILLA_OP_CALL,
                                 .ns = 1,

@@ -183,7 +183,9 @@ void client_loop_wait(struct flotilla *f, int timeout_ms)
     struct pollfd p = { .fd = flotilla_fd(f), .events = flotilla_events(f) };
     if (timeout_ms < 0 && p.fd < 0)
         return; /* no socket is open and no operation is pending: the wait would never end */
-    if (f->epoll >= 0 && !f->epoll_failed)
+    if (f->host != NULL && f->host->wait != NULL)
+        f->host->wait(f->host, timeout_ms);
+    else if (f->epoll >= 0 && !f->epoll_failed)
         poll_epoll(f, timeout_ms);
     else
         poll(&p, 1, timeout_ms);

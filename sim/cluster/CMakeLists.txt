@@ -1,7 +1,7 @@
 # Complete nodes in virtual time: machines, clients, faults, verdicts. Uses node and everything below it.
 add_layer(sim_cluster USES assert backup recover base model sharing env fields proto decode net client raft mvcc catalog txn storage region pd config node sim_world sim_check sim_invariants sim_process sim_txn sim_storm
   GROUPS faults loads tests
-  FACE caller.h faults/disaster.h loads/side.h seeds.h run.h faults/nemesis.h faults/admin.h replicas.h loads/workload.h cluster.h client.h values.h
+  FACE caller.h faults/disaster.h loads/side.h seeds.h run.h faults/nemesis.h faults/admin.h replicas.h loads/workload.h cluster.h client.h values.h program_host.h
   SOURCES client.c library.c message.c cluster.c first_config.c lost_changes.c loads/workload.c loads/record.c loads/oracle.c faults/admin.c faults/nemesis.c faults/nemesis_kinds.c replicas.c run.c seeds.c
           loads/bank.c caller.c command.c faults/disaster.c faults/disaster_rows.c loads/rule_model.c values.c
           loads/side.c loads/side_apps.c loads/side_lua.c loads/side_assertions.c loads/side_backup.c loads/side_batches.c loads/side_calls.c loads/side_changes.c loads/side_cut.c loads/side_drops.c loads/side_edges.c loads/side_eventual.c loads/side_greedy.c loads/side_http.c loads/side_library.c loads/side_links.c loads/side_policy.c loads/side_redis.c loads/side_rules.c loads/side_settings.c loads/side_solo.c loads/side_sweeps.c loads/side_txn.c loads/side_users.c loads/side_waits.c

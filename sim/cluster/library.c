@@ -205,13 +205,19 @@ void sim_library_wake(struct sim_library *l)
     env_timer_start(l->env, &l->timer, 0);
 }
 
-void sim_library_open(struct sim_library *l, struct env *env, struct flotilla_options options)
+void sim_library_init(struct sim_library *l, struct env *env)
 {
     *l = (struct sim_library){ .host = { host_now, host_random, host_connect, host_connect_error,
-                                         host_send, host_receive, host_close, host_attempted },
+                                         host_send, host_receive, host_close, host_attempted,
+                                         /* wait */ NULL },
                                .env = env,
                                .timer.fire = process };
     list_init(&l->sockets);
+}
+
+void sim_library_open(struct sim_library *l, struct env *env, struct flotilla_options options)
+{
+    sim_library_init(l, env);
     options.size = sizeof options;
     options.lazy = true;
     options.identity = "sim"; /* the default has the version, which would change every hash */

@@ -19,6 +19,8 @@ struct sim_library {
     int last_number; /* of a socket */
 };
 
+/* Prepares only `host`, for an owner that opens handles on it, and sets what the timer does. */
+void sim_library_init(struct sim_library *l, struct env *env);
 /* Opens a lazy handle. */
 void sim_library_open(struct sim_library *l, struct env *env, struct flotilla_options options);
 /* Call it after something was submitted. */
