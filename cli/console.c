@@ -109,12 +109,12 @@ static enum outcome run_statement(struct console *c, int *code)
     }
     fflush(cli->out);
     print_text(cli->err, output.warnings, strlen(output.warnings));
-    /* DEADLINE_EXCEEDED has two causes. Either the statement has reached its time limit on the node, and the session
-     * continues. Or the node did not respond, and the session is lost. The count of executed Lua instructions tells
-     * them apart: only a response sets it. */
+    /* DEADLINE_EXCEEDED and UNDETERMINED have two causes. Either the statement has reached its time limit on the node,
+     * and the session continues. Or the node did not respond, and the session is lost. The count of executed Lua
+     * instructions tells them apart: only a response sets it. */
     bool answered = output.instructions > 0;
-    if (rc == FLOTILLA_UNDETERMINED || rc == FLOTILLA_UNAVAILABLE ||
-        (rc == FLOTILLA_DEADLINE_EXCEEDED && !answered)) {
+    if (rc == FLOTILLA_UNAVAILABLE ||
+        ((rc == FLOTILLA_DEADLINE_EXCEEDED || rc == FLOTILLA_UNDETERMINED) && !answered)) {
         *code = cli_error(cli, &error);
         outcome = LOST;
     } else if (rc == FLOTILLA_CANCELLED || *code == CLI_INTERRUPTED) {

@@ -20,6 +20,15 @@ function error_codes.read(message)
   return code, reason or text
 end
 
+-- The codes with NET_RETRY_IDEMPOTENT in runtime/net/effect.h. runtime/node/commands/effects_test.c compares the two.
+local TEMPORARY = { NOT_LEADER = true, EPOCH_NOT_MATCH = true, REGION_NOT_FOUND = true, WRITE_FENCED = true,
+  SERVER_IS_BUSY = true, UNAVAILABLE = true, DEADLINE_EXCEEDED = true, UNDETERMINED = true }
+
+--- Returns true if a request that may be done twice is worth retrying after this code.
+---@param code string?
+---@return boolean
+function error_codes.is_temporary(code) return TEMPORARY[code] == true end
+
 ---@param ok boolean
 ---@return boolean
 ---@return any ...

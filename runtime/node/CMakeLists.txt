@@ -45,7 +45,7 @@ add_layer(node USES base model sharing backup assert eventual txn env fields pro
         access/access_test.c access/attempts_test.c access/commands_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c drop/purge_test.c
-        commands/cluster_queries_test.c commands/recover_commands_test.c commands/script_api_test.c
+        commands/cluster_queries_test.c commands/effects_test.c commands/recover_commands_test.c commands/script_api_test.c
         sending/fan_out_test.c hashed/page_test.c
         http/data_test.c http/steps_test.c http/tunnel_test.c
         kv/kv_test.c

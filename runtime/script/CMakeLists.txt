@@ -7,7 +7,7 @@ file(GLOB merge_functions RELATIVE ${CMAKE_SOURCE_DIR}/lua/eventual CONFIGURE_DE
 add_layer(script USES base model sharing env pd txn LINKS PkgConfig::luajit PkgConfig::openssl m
   TEST_LINKS PkgConfig::luajit
   TEST_USES sim_world uv
-  FACE app/app.h app/app_settings.h sandbox/direct_call.h program.h console/render.h console/verb.h periodic.h policy/report.h script.h stop.h merge.h shard.h policy/why.h policy/flaws.h app/declared.h
+  FACE app/app.h app/app_settings.h sandbox/direct_call.h program.h console/effect.h console/render.h console/verb.h periodic.h policy/report.h script.h stop.h merge.h shard.h policy/why.h policy/flaws.h app/declared.h
   SOURCES app/app_settings.c app/nils.c app/revision.c app/rounded.c
           app/app.c app/budget.c app/globals.c app/i64.c app/json.c app/plain_sets.c app/redis.c app/replies.c app/tx.c app/values.c
           app/bits.c app/blocks.c app/records.c app/hyperloglog.c app/library.c app/digits.c app/mistakes.c sandbox/lexer.c

@@ -15,6 +15,7 @@
 #include "policy/last_good.h"
 #include "pd/revisions.h"
 #include "policy/policy.h"
+#include "console/effect.h"
 #include "console/session.h"
 
 static const uint64_t MS = 1000000;
@@ -846,6 +847,8 @@ bool script_host_handle_call(struct script_host *host, const char *name,
                              const struct value *arguments, struct script_call *call)
 {
     (void)arguments;
+    if (strcmp(name, "policy.reload") == 0)
+        script_call_note_change(call);
     if (strcmp(name, "policy.list") == 0)
         script_call_reply(call, ERR_OK, NULL, describe_bundle(host));
     else if (strcmp(name, "policy.export") == 0)

@@ -6,6 +6,7 @@
 #include "base/must.h"
 #include "base/test.h"
 #include "uv/world.h"
+#include "console/effect.h"
 #include "console/verb.h"
 #include "host_int.h"
 
@@ -28,6 +29,8 @@ static void answer_call(void *user, const char *name, const struct value *argume
 {
     struct fixture *f = user;
     (void)arguments;
+    if (strcmp(name, "net.cut") == 0)
+        script_call_note_change(call);
     bool later = strcmp(name, "tso") == 0 || strcmp(name, "store.list") == 0 ||
                  strcmp(name, "watch.poll") == 0;
     if (later && f->held_count < HELD_MAX) {
@@ -203,6 +206,27 @@ TEST(threads_deadline_ends_a_script)
     script_session_eval(s, BYTES("while true do end"), NULL, /* budget_ms */ 50, on_eval, &a);
     wait_until(f, &a.received);
     CHECK_EQ(a.rc, ERR_DEADLINE_EXCEEDED);
+    script_session_close(s);
+    close_host(f);
+}
+
+TEST(threads_deadline_promises_no_effect_only_if_the_statement_has_sent_no_change)
+{
+    struct fixture *f = open_host();
+    struct script_session *s = open_session(f);
+    struct answer changed = { 0 }, read = { 0 };
+    script_session_eval(s, BYTES("status()"), NULL, /* budget_ms */ 0, on_eval, &read);
+    wait_until(f, &read.received); /* the session has loaded its scripts */
+    script_session_eval(s, BYTES("host.call 'net.cut' host.sleep(1e6)"), NULL,
+                        /* budget_ms */ 1000, on_eval, &changed);
+    wait_until(f, &changed.received);
+    CHECK_EQ(changed.rc, ERR_UNDETERMINED);
+    CHECK_CONTAINS(changed.text, "already sent changes");
+    read = (struct answer){ 0 };
+    script_session_eval(s, BYTES("host.call 'status' host.sleep(1e6)"), NULL, /* budget_ms */ 50,
+                        on_eval, &read);
+    wait_until(f, &read.received);
+    CHECK_EQ(read.rc, ERR_DEADLINE_EXCEEDED);
     script_session_close(s);
     close_host(f);
 }

@@ -140,7 +140,8 @@ MUST_USE err_t script_session_open(struct script_host *host, const char *who,
 MUST_USE err_t script_session_open_remote(struct script_host *host, const char *who,
                                           struct script_session **ret, struct err *e);
 struct script_answer {
-    err_t rc; /* ERR_OK, ERR_SCRIPT, ERR_BUDGET, ERR_CANCELLED, ERR_DEADLINE_EXCEEDED */
+    err_t
+        rc; /* ERR_OK, ERR_SCRIPT, ERR_BUDGET, ERR_CANCELLED, ERR_DEADLINE_EXCEEDED, ERR_UNDETERMINED */
     /* what was printed; then the values in the requested format, or the error with its traceback */
     struct bytes output;
     size_t printed_len;    /* of the first of these parts */

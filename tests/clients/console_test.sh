@@ -221,6 +221,8 @@ node_new "$tmp/brief" "policy = { session_deadline_ms = '300ms', session_instruc
 node_start || die 'the node did not start'
 run 1 "$f" console --eval 'while true do end'
 errs 'the deadline of the script has passed'
+run 1 "$f" console --eval "host.call('log.level', { level = 'info' }) while true do end"
+errs 'it had already sent changes'
 node_stop || failed 'the node did not stop cleanly'
 
 case_of "on the node's port, with a certificate"

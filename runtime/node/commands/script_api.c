@@ -20,6 +20,7 @@
 #include "node/command.h"
 #include "node_int.h"
 #include "script/direct_call.h"
+#include "script/effect.h"
 #include "script/periodic.h"
 
 enum { LINES_MAX = 200 };
@@ -139,6 +140,8 @@ static void run_command(void *user, const char *name, const struct value *argume
 {
     struct node *n = user;
     const struct node_command *c = node_command_find(n->commands, BYTES(name));
+    if (c != NULL && node_command_may_change(c, arguments))
+        script_call_note_change(call);
     if (c != NULL && c->describe != NULL) {
         script_call_reply(call, ERR_OK, NULL, c->describe(n, arguments));
         return;

@@ -406,7 +406,7 @@ static void end_forwarded(struct node_send *s, const struct net_status *status, 
     err_t rc = status->code;
     bool has_own_words = rc == ERR_OK || (rc == ERR_UNDETERMINED && !s->is_unanswered);
     if (!has_own_words && s->effect == NET_EFFECT_UNKNOWN && may_run_again &&
-        node_command_is_audited(p->command, &p->arguments))
+        node_command_may_change(p->command, &p->arguments))
         rc =
             err_set(e, ERR_UNDETERMINED,
                     "a store has not answered, and may still do it: the command is safe to repeat");

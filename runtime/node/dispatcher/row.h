@@ -89,3 +89,12 @@ static inline bool node_command_is_audited(const struct node_command *c,
         return value_get_bytes(arguments, "from", BYTES("")).len == 0;
     return c->audit != NODE_AUDIT_NEVER;
 }
+
+/* Returns true if the command may change data or settings. Reports of progress do not count. */
+static inline bool node_command_may_change(const struct node_command *c,
+                                           const struct value *arguments)
+{
+    return c->repeat == NODE_MAY_RUN_ONCE || c->audit == NODE_AUDIT_FIRST_PAGE ||
+           node_command_is_audited(c, arguments) ||
+           (c->grant != NULL && bytes_equal(BYTES(c->grant), BYTES("write")));
+}

@@ -161,6 +161,7 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
 
 static void finish(struct node_namespace_create *c, err_t rc)
 {
+    assert(net_effect_allows(c->effect, rc));
     c->rc = rc;
     c->done(c);
 }
@@ -226,6 +227,7 @@ static void create_written(struct region_write *w)
         create_next(n);
         return;
     }
+    net_effect_raise(&c->effect, net_effect_of(rc == ERR_OK ? region_write_result(w, 0)->rc : rc));
     if (rc != ERR_OK) {
         c->backoff_ms = w->backoff_ms;
         c->hint = w->hint;
@@ -360,6 +362,7 @@ void node_namespaces_create(struct node_namespaces *n, struct node_namespace_cre
     c->backoff_ms = 0;
     c->hint = (struct region_hint){ 0 };
     c->owner = n;
+    c->effect = NET_EFFECT_NONE;
     c->function = c->merge.len > 0 ? c->merge : c->shard;
     /* If a merge or shard function comes from a backup (`restoring`), only its limits are checked. The full check calls
      * the function with random values, so it could refuse a function that it once accepted, and stop the restore. */

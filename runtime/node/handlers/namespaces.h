@@ -7,6 +7,7 @@
 
 #include "buckets/sharding.h"
 #include "eventual/eventual.h"
+#include "net/effect.h"
 #include "pd/pd.h"
 #include "region/region.h"
 
@@ -45,6 +46,7 @@ struct node_namespace_create {
     struct bytes function;         /* `merge` or `shard` */
     struct node_eventual_check merge_check;
     struct node_sharding_check shard_check;
+    enum net_effect effect;
     struct list node;
     struct pd_wait wait; /* until `replicas` is durable */
 };

@@ -106,7 +106,8 @@ static void verb_done(struct script_task *task)
     env_lock_enter(task->host->lock);
     task->host->sleepers -= work->run.caller.has_place;
     env_lock_leave(task->host->lock);
-    work->done(work->user, work->rc, buf_bytes(&work->result));
+    err_t rc = script_api_conclude(&work->run.caller, work->rc, &work->result);
+    work->done(work->user, rc, buf_bytes(&work->result));
     script_sources_release(work->sources);
     buf_free(&work->verb);
     buf_free(&work->arguments_json);

@@ -7,6 +7,7 @@
 
 #include "base/container.h"
 #include "base/must.h"
+#include "effect.h"
 #include "host_int.h"
 #include "periodic.h"
 #include "sandbox/limit.h"
@@ -27,6 +28,7 @@ struct script_call {
     struct env_job job;       /* runs handle_call() on the loop thread */
     struct list link;         /* in host->calls; protected by host->lock */
     struct script_host *host; /* NULL: there is none, or no more; only the loop thread uses it */
+    struct script_caller *caller; /* NULL: no script; valid only during handle_call() */
     char name[64];
     struct value *arguments;
     bool refused; /* api.check has refused the request */
@@ -105,6 +107,22 @@ static void handle_call(struct env_job *job)
         api->call(api->user, call->name, call->arguments, call);
     else
         script_call_reply(call, ERR_UNIMPLEMENTED, "this node has no host functions", NULL);
+}
+
+void script_call_note_change(struct script_call *call)
+{
+    if (call->caller != NULL)
+        call->caller->may_have_changed = true;
+}
+
+err_t script_api_conclude(const struct script_caller *caller, err_t rc, struct buf *message)
+{
+    if (rc != ERR_DEADLINE_EXCEEDED || !caller->may_have_changed)
+        return rc;
+    bool is_line = message->len > 0 && message->data[message->len - 1] == '\n';
+    must_append(message, is_line ? BYTES("it had already sent changes, which are not undone\n")
+                                 : BYTES("\nit had already sent changes, which are not undone"));
+    return ERR_UNDETERMINED;
 }
 
 /* Calls the callback that was passed to script_call_node(). The callback takes ownership of the result. */
@@ -237,7 +255,7 @@ static err_t check_remote(struct script_host *host, const char *name, const stru
     return ERR_OK;
 }
 
-err_t script_api_call(const struct script_caller *caller, const char *name, struct value *arguments,
+err_t script_api_call(struct script_caller *caller, const char *name, struct value *arguments,
                       struct value **ret, struct err *e)
 {
     struct script_host *host = caller->host;
@@ -261,6 +279,7 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
         value_put_text(value_set(call->arguments, "trace"), caller->trace);
     if (caller->job_rights[0] != '\0')
         value_put_text(value_set(call->arguments, SCRIPT_JOB_RIGHTS_ARG), caller->job_rights);
+    call->caller = caller;
     call->job.done = handle_call;
     /* true in simulations, which have no other thread */
     bool on_the_loop = host->loop_mark == script_host_thread();

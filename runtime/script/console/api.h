@@ -26,7 +26,8 @@ struct script_caller {
     /* For host.sleep(), as times of env_now(): how long the script may sleep, and when its last sleep ends. */
     uint64_t waits_until;
     _Atomic uint64_t wakes_at;
-    bool is_abandoned; /* it is cancelled once it has slept; only for the loop thread */
+    bool is_abandoned;     /* it is cancelled once it has slept; only for the loop thread */
+    bool may_have_changed; /* see script_call_note_change(); only for the loop thread */
     /* Its thread is shared with other verbs, so it needs one of the host's `sleepers` to sleep. */
     bool needs_place, has_place;
 };
@@ -36,8 +37,11 @@ struct script_caller {
  *
  * Must not be called on the loop thread, except in a simulation. A simulation has only one thread and cannot wait, so
  * the result is ERR_UNAVAILABLE unless the node replies at once. */
-err_t script_api_call(const struct script_caller *caller, const char *name, struct value *arguments,
+err_t script_api_call(struct script_caller *caller, const char *name, struct value *arguments,
                       struct value **ret, struct err *e);
+/* Returns the code for the client of a script that has ended with `rc`. If that is another one, appends the reason to
+ * `message`. Call it on the loop thread. */
+err_t script_api_conclude(const struct script_caller *caller, err_t rc, struct buf *message);
 /* Detaches the unanswered calls from the host; those of script_call_node() end with ERR_CANCELLED. Call it on the loop
  * thread after all script threads have ended. */
 void script_api_close(struct script_host *host);

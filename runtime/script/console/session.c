@@ -367,7 +367,8 @@ static void eval_done(struct script_task *task)
 {
     struct session_work *w = container_of(task, struct session_work, task);
     struct script_session *session = w->session;
-    const struct script_answer answer = { .rc = w->rc,
+    err_t rc = script_api_conclude(&session->caller, w->rc, &w->output);
+    const struct script_answer answer = { .rc = rc,
                                           .output = buf_bytes(&w->output),
                                           .printed_len = w->printed_len,
                                           .warnings = buf_bytes(&w->warnings),
@@ -419,6 +420,7 @@ void script_session_eval(struct script_session *session, struct bytes text, cons
     w->evaluated = done;
     w->task.run = eval_run;
     w->task.done = eval_done;
+    session->caller.may_have_changed = false;
     session->running = w;
     script_task_start(&w->task, session->host, session->lane,
                       budget_ms > 0 && budget_ms < deadline_ms ? budget_ms : deadline_ms);
