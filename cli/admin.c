@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "net/effect.h"
+
 struct value *admin_ask(struct cli *cli, const char *verb, const struct value *arguments,
                         struct flotilla_error *error)
 {
@@ -41,12 +43,10 @@ bool admin_lacks_verb(const struct flotilla_error *error)
 
 bool admin_is_temporary(struct flotilla_error *error)
 {
-    static const int codes[] = { FLOTILLA_UNAVAILABLE, FLOTILLA_SERVER_IS_BUSY, FLOTILLA_NOT_LEADER,
-                                 FLOTILLA_DEADLINE_EXCEEDED, FLOTILLA_UNDETERMINED };
-    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
-        if (!admin_failed_with(error, codes[i]))
+    for (int code = 0; code < ERR_SHORT; code++) { /* the codes of the wire */
+        if (!net_code_has((err_t)code, NET_RETRY_IDEMPOTENT) || !admin_failed_with(error, code))
             continue;
-        error->code = codes[i];
+        error->code = code;
         return true;
     }
     return false;

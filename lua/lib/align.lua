@@ -16,8 +16,10 @@ local align = {}
 local POLL_MS, PATIENCE_MS = 200, 60000
 local REPEATS_MAX = 5 -- of one step
 
--- Errors after which the next attempt may succeed.
-local PASSING = { SERVER_IS_BUSY = true, UNAVAILABLE = true, UNDETERMINED = true, NOT_LEADER = true, EPOCH_NOT_MATCH = true }
+--- Returns true if the next attempt may succeed. A region that the PD leader does not find is gone.
+---@param code string?
+---@return boolean
+local function is_passing(code) return error_codes.is_temporary(code) and code ~= 'REGION_NOT_FOUND' end
 
 --- Returns the stores on which a region has this role, and `other` has not.
 ---@param role string
@@ -55,7 +57,9 @@ local function first_accepted(host, proposals)
     p.id, p.peers, p.leader, p.region = p.region.id, p.region.peers, p.region.leader, nil
     local verdict = host.call('region.try', p)
     if verdict.accepted then return p end
-    if not refusal or PASSING[verdict.code] then refusal = ('%s: cannot %s: %s'):format(verdict.code, dry_run.describe(p), verdict.why) end
+    if not refusal or is_passing(verdict.code) then
+      refusal = ('%s: cannot %s: %s'):format(verdict.code, dry_run.describe(p), verdict.why)
+    end
   end
   error(refusal, 0)
 end
@@ -101,7 +105,7 @@ local function plan(host, left, right)
   local merge = first_accepted(host, { { kind = 'merge', region = merged, right = right.id } })
   if left.bytes < right.bytes then small, large = left, right end
   local ok, steps, code = error_codes.try(steps_towards, host, small, large)
-  if not ok and PASSING[code] then error(steps, 0) end
+  if not ok and is_passing(code) then error(steps, 0) end
   if not ok then steps = steps_towards(host, large, small) end
   steps[#steps + 1] = merge
   return steps
@@ -193,7 +197,7 @@ function align.step(arguments, host)
   local ok, why = pcall(advance, host, arguments, state)
   if ok then return state end
   local code, reason = error_codes.read(why)
-  if not PASSING[code] then error(why, 0) end
+  if not is_passing(code) then error(why, 0) end
   state.obstacle = reason
   return state
 end

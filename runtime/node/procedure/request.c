@@ -61,10 +61,11 @@ static void reply(struct procedure_call *c, err_t rc, struct bytes result, uint6
     buf_free(&fields);
 }
 
-/* True if the caller would send the same request again, as long as it has time. */
+/* True if nothing was done, and the caller would send the request to this store again, as long as it has time. */
 static bool is_passing(err_t rc)
 {
-    return rc == ERR_DEADLINE_EXCEEDED || rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE;
+    return net_code_has(rc, NET_RETRY_NUMBERED) && net_code_has(rc, NET_PROMISES_NO_EFFECT) &&
+           !net_code_has(rc, NET_NEEDS_ROUTE);
 }
 
 /* A traced call whose time is over gets a final error. A repeat would get no response, and so no trace. */
