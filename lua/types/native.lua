@@ -13,6 +13,16 @@ function native.spent() end
 ---@return boolean
 function native.has_written(key) end
 
+--- Returns true if the app has the file of a module, such as 'procedures.mail'.
+---@param name string
+---@return boolean
+function native.has_module(name) end
+
+--- Like msgpack.decode(), but returns nil for bytes that are no value. It still raises other errors, as for the budget.
+---@param encoded string
+---@return any
+function native.decode_if_valid(encoded) end
+
 --- Says whether the next writes are the bookkeeping of a removal, which a full disk accepts even if it takes space.
 ---@param is_exempt boolean
 ---@return boolean was_exempt

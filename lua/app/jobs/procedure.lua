@@ -7,7 +7,9 @@ return function(name)
     error(("give the name of a procedure, such as 'mail' for procedures/mail.lua, not %s"):format(
       type(name) == 'function' and 'a function, which cannot be stored' or tostring(name)), 0)
   end
-  local is_found, file = pcall(require, name:sub(1, 1) == '.' and 'flotilla.procedures' .. name or 'procedures.' .. name:gsub('/', '.'))
-  if is_found then return type(file) == 'table' and file.run or file end
-  error(tostring(file):find('the app has no such file', 1, true) and ('the app has no procedures/%s.lua'):format(name) or file, 0)
+  local is_built_in = name:sub(1, 1) == '.'
+  local module = is_built_in and 'flotilla.procedures' .. name or 'procedures.' .. name:gsub('/', '.')
+  if not is_built_in and not native.has_module(module) then error(('the app has no procedures/%s.lua'):format(name), 0) end
+  local file = require(module)
+  return type(file) == 'table' and file.run or file
 end

@@ -15,11 +15,8 @@ local encode, null = keys.encode, json.null
 ---@param value string?
 ---@return table?
 function entries.decode(value)
-  if not value then return nil end
-  local is_decoded, row = pcall(msgpack.decode, value)
-  if is_decoded then return type(row) == 'table' and row or nil end
-  if row:find('msgpack.decode: ', 1, true) or row:find('a key of a map', 1, true) then return nil end
-  error(row, 0) -- any other error, such as a stack overflow, says nothing about the value
+  local row = value and native.decode_if_valid(value)
+  return type(row) == 'table' and row or nil
 end
 
 --- Returns the key of a row's entry. Any row has one, also a row of another revision: what has no order counts as false.

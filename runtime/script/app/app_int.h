@@ -256,6 +256,7 @@ void script_app_msgpack_open(lua_State *L); /* pushes the table `msgpack` */
 void script_app_pack(lua_State *L, int first, int count, struct buf *out);
 /* Pushes the first value of `in`, which msgpack_skip() has accepted, and advances `in`. */
 void script_app_unpack(lua_State *L, struct bytes *in);
+int script_app_decode_if_valid(lua_State *L); /* a function of the table `native` */
 /* Marks the table on top of the stack as a map, though it may look like a list. */
 void script_app_mark_map(lua_State *L);
 /* The list on top of the stack has arrived with `count` elements, of which `nulls` have left no trace in it. */

@@ -284,6 +284,16 @@ static int l_crc32c(lua_State *L)
     return 1;
 }
 
+static int l_has_module(lua_State *L)
+{
+    luaL_checkstring(L, 1);
+    lua_rawgeti(L, LUA_REGISTRYINDEX, script_app_of(L)->refs.chunks);
+    lua_pushvalue(L, 1);
+    lua_rawget(L, -2);
+    lua_pushboolean(L, !lua_isnil(L, -1));
+    return 1;
+}
+
 void script_app_native_open(lua_State *L)
 {
     static const luaL_Reg functions[] = {
@@ -291,6 +301,8 @@ void script_app_native_open(lua_State *L)
         { "hide", l_hide },
         { "spent", l_spent },
         { "has_written", l_has_written },
+        { "has_module", l_has_module },
+        { "decode_if_valid", script_app_decode_if_valid },
         { "exempt", script_app_exempt },
         { "undo", l_undo },
         { "try", l_try },

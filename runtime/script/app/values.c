@@ -270,21 +270,23 @@ void script_app_mark_list(lua_State *L, uint32_t count, uint32_t nulls)
     }
 }
 
-static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t count)
+static bool unpack_value(lua_State *L, struct bytes *in);
+
+static bool unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t count)
 {
     lua_createtable(L, is_map ? 0 : (int)count, is_map ? (int)count : 0);
     const struct script_app *app = script_app_of(L);
     bool looks_like_list = is_map;
     uint32_t nulls = 0;
     for (uint32_t i = 1; i <= count; i++) {
-        if (is_map)
-            script_app_unpack(L, in);
-        else
+        if (!is_map)
             lua_pushinteger(L, i);
-        if (lua_isnil(L, -1) || lua_istable(L, -1) || !lua_rawequal(L, -1, -1))
-            script_app_raise(L, "a key of a map is nil, NaN, a list or a map");
+        else if (!unpack_value(L, in) || lua_isnil(L, -1) || lua_istable(L, -1) ||
+                 !lua_rawequal(L, -1, -1))
+            return false;
         bool is_name = lua_type(L, -1) != LUA_TNUMBER;
-        script_app_unpack(L, in);
+        if (!unpack_value(L, in))
+            return false;
         looks_like_list = looks_like_list && !(is_name && !lua_isnil(L, -1));
         if (lua_isnil(L, -1)) {
             nulls++;
@@ -297,9 +299,11 @@ static void unpack_table(lua_State *L, struct bytes *in, bool is_map, uint32_t c
         script_app_mark_map(L);
     else if (!is_map)
         script_app_mark_list(L, count, nulls);
+    return true;
 }
 
-void script_app_unpack(lua_State *L, struct bytes *in)
+/* Pushes the next value. False: a map has a key that no table can have, and the stack has unfinished tables. */
+static bool unpack_value(lua_State *L, struct bytes *in)
 {
     struct msgpack_token t = { .kind = MSGPACK_NIL };
     (void)!msgpack_next(in, &t);
@@ -325,9 +329,15 @@ void script_app_unpack(lua_State *L, struct bytes *in)
         break;
     case MSGPACK_LIST:
     case MSGPACK_MAP:
-        unpack_table(L, in, t.kind == MSGPACK_MAP, t.count);
-        break;
+        return unpack_table(L, in, t.kind == MSGPACK_MAP, t.count);
     }
+    return true;
+}
+
+void script_app_unpack(lua_State *L, struct bytes *in)
+{
+    if (!unpack_value(L, in))
+        script_app_raise(L, "a key of a map is nil, NaN, a list or a map");
 }
 
 /* ---- The global `msgpack` ---- */
@@ -341,20 +351,37 @@ static int l_encode(lua_State *L)
     return 1;
 }
 
-static int l_decode(lua_State *L)
+/* Sets `ret` to the first argument, if that is one value of MessagePack. */
+static err_t check_encoded(lua_State *L, struct bytes *ret, struct err *e)
 {
-    struct err *e = &script_app_of(L)->error;
     if (lua_type(L, 1) != LUA_TSTRING)
         script_app_raise(L, "msgpack.decode takes a string, not %s", luaL_typename(L, 1));
     struct bytes in = script_app_bytes(L, 1), rest = in;
     err_t rc = msgpack_skip(&rest, e);
+    if (rc == ERR_OK && rest.len > 0)
+        rc = err_set(e, ERR_INVALID_ARGUMENT, "%zu bytes follow the value", rest.len);
     /* Each byte may be a token. If the value is unpacked, its tokens are paid for there. */
-    script_limit_charge(L, rc == ERR_OK && rest.len == 0 ? in.len / 8 : in.len);
-    if (rc != ERR_OK)
+    script_limit_charge(L, rc == ERR_OK ? in.len / 8 : in.len);
+    if (rc == ERR_OK)
+        *ret = in;
+    return rc;
+}
+
+static int l_decode(lua_State *L)
+{
+    struct err *e = &script_app_of(L)->error;
+    struct bytes in = { 0 };
+    if (check_encoded(L, &in, e) != ERR_OK)
         script_app_raise(L, "msgpack.decode: %.200s", e->msg);
-    if (rest.len > 0)
-        script_app_raise(L, "msgpack.decode: %zu bytes follow the value", rest.len);
     script_app_unpack(L, &in);
+    return 1;
+}
+
+int script_app_decode_if_valid(lua_State *L)
+{
+    struct bytes in = { 0 };
+    if (check_encoded(L, &in, /* e */ NULL) != ERR_OK || !unpack_value(L, &in))
+        lua_pushnil(L);
     return 1;
 }
 
