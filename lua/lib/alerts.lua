@@ -126,9 +126,9 @@ local function check_store(add, store)
   end
   if (store.failing_timers or 0) > 0 and state ~= 'down' and state ~= 'removed' then
     local help, command = 'A timer runs again until it succeeds. Push an app in which its procedure works:', 'app status'
-    local namespace = (store.timer_error or ''):match '^%.index_stopped in namespace (%S+):'
-    if namespace then
-      help, command = 'Correct the rows that this command names, and run it again with --rebuild:', 'app indexes -n ' .. namespace
+    if store.timer_procedure == '.index_stopped' then
+      help = 'Correct the rows that this command names, and run it again with --rebuild:'
+      command = 'app indexes -n ' .. store.timer_namespace
     end
     add('warning', ('%s on store %s: %s'):format(store.failing_timers == 1 and 'A timer fails' or
       ('%.0f timers fail'):format(store.failing_timers), id, first_line(store.timer_error or '')), help, command)

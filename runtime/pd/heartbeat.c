@@ -76,8 +76,9 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
         .memory_bytes = b->usage.memory_bytes, .p99_us = (uint64_t)(b->usage.p99_ms * thousand),
         .rules_digest = b->rules_digest, .policy_revision = b->policy_revision,
         .failing_timers = b->timers.count, .timer_error = to_pb(BYTES(b->timers.text)),
-        .salvages = b->damage.salvages, .damage = to_pb(BYTES(b->damage.cause)),
-        .damaged_regions = to_pb(BYTES(b->damage.regions)),
+        .timer_procedure = to_pb(BYTES(b->timers.procedure)),
+        .timer_namespace = to_pb(BYTES(b->timers.ns)), .salvages = b->damage.salvages,
+        .damage = to_pb(BYTES(b->damage.cause)), .damaged_regions = to_pb(BYTES(b->damage.regions)),
         .read_error = to_pb(BYTES(b->damage.read_error)),
         .has_kept_files = b->damage.has_kept_files, .loss_accepted_at = b->damage.accepted_at,
         .changes_waiting_bytes = b->changes.waiting_bytes,
@@ -138,6 +139,8 @@ static err_t from_message(const PbStoreHeartbeatRequest *m, struct pd_heartbeat 
                                     (double)m->round_trips[i]->us / thousand };
     b.timers.count = m->failing_timers;
     pd_codec_cut_text(m->timer_error, b.timers.text, sizeof b.timers.text);
+    pd_codec_cut_text(m->timer_procedure, b.timers.procedure, sizeof b.timers.procedure);
+    pd_codec_cut_text(m->timer_namespace, b.timers.ns, sizeof b.timers.ns);
     b.damage.salvages = m->salvages;
     b.damage.has_kept_files = m->has_kept_files;
     b.damage.accepted_at = m->loss_accepted_at;

@@ -24,10 +24,11 @@ struct pd_cursor {
 };
 
 /* The timers of a store whose last run has failed. */
-enum { PD_TIMER_TEXT_SIZE = 480 };
+enum { PD_TIMER_TEXT_SIZE = 480, PD_TIMER_NAME_SIZE = 65 };
 struct pd_failing_timers {
     uint32_t count;
     char text[PD_TIMER_TEXT_SIZE]; /* procedure, namespace and error of one of them */
+    char procedure[PD_TIMER_NAME_SIZE], ns[PD_TIMER_NAME_SIZE]; /* of that one; "": not known */
 };
 /* On the PD leader: returns those of a store's last heartbeat. The store must be in its view. */
 struct pd;

@@ -50,8 +50,11 @@ static void put_store(struct value *v, const struct pd *pd, const struct pd_stor
     pd_flags_describe(s, v);
     pd_stores_describe_round_trips(s, v);
     value_set_number(v, "failing_timers", timers->count);
-    if (timers->count > 0)
+    if (timers->count > 0) {
         value_set_text(v, "timer_error", timers->text);
+        value_set_text(v, "timer_procedure", timers->procedure);
+        value_set_text(v, "timer_namespace", timers->ns);
+    }
     const struct pd_damage *damage = pd_damage_of(pd, s->id);
     if (damage->read_error[0] != '\0')
         value_set_text(v, "read_error", damage->read_error);

@@ -225,8 +225,8 @@ TEST(timer_counts_as_failing_until_it_succeeds_or_is_overdue)
     add("expire", failure);
     failure.home = BYTES("b");
     add("expire", failure);
-    CHECK(
-        pd_leader_says("\"failing_timers\":2,\"timer_error\":\"expire in namespace shop: boom\""));
+    CHECK(pd_leader_says("\"failing_timers\":2,\"timer_error\":\"expire in namespace shop: boom\","
+                         "\"timer_procedure\":\"expire\",\"timer_namespace\":\"shop\""));
     add("expire", (struct procedure_report){ .home = BYTES("a") });
     CHECK(pd_leader_says("\"failing_timers\":1,"));
     sim_world_run_for(f.world, 20 * SECOND);

@@ -20,7 +20,7 @@ struct failing_timer {
     uint64_t home;  /* a hash of its namespace and key */
     uint64_t until; /* env_now() */
     uint32_t failures;
-    char text[PD_TIMER_TEXT_SIZE];
+    struct pd_failing_timers report; /* without its count */
 };
 
 struct procedure_stats {
@@ -162,8 +162,11 @@ static void timer_has_run(struct procedure_stats *stats, struct procedure_counts
                                  .home = home,
                                  .until = env_now(n->env) + r->retry_ms * MS + OVERDUE_NS,
                                  .failures = r->failures };
-    snprintf(t->text, sizeof t->text, "%.*s in namespace %s: %s", (int)r->procedure.len,
-             (const char *)r->procedure.data, ns != NULL ? ns->name : "?", counts->error);
+    const char *ns_name = ns != NULL ? ns->name : "?";
+    copy_text(t->report.procedure, sizeof t->report.procedure, r->procedure);
+    copy_text(t->report.ns, sizeof t->report.ns, BYTES(ns_name));
+    snprintf(t->report.text, sizeof t->report.text, "%.*s in namespace %s: %s",
+             (int)r->procedure.len, (const char *)r->procedure.data, ns_name, counts->error);
     counts->failing_timers++;
 }
 
@@ -173,9 +176,8 @@ void procedure_stats_failing_timers(const struct procedure_stats *stats,
     const struct failing_timer *worst = stats->failing;
     for (size_t i = 1; i < stats->failing_count; i++)
         worst = stats->failing[i].failures > worst->failures ? &stats->failing[i] : worst;
-    *ret = (struct pd_failing_timers){ .count = (uint32_t)stats->failing_count };
-    if (ret->count > 0)
-        memcpy(ret->text, worst->text, sizeof ret->text);
+    *ret = stats->failing_count > 0 ? worst->report : (struct pd_failing_timers){ 0 };
+    ret->count = (uint32_t)stats->failing_count;
 }
 
 /* ---- Calls and ticks ---- */
