@@ -23,11 +23,16 @@ end)
 
 describe('--strict', function()
   it('accepts only the leaders and requests that a rule gathers', function()
-    local refuses, pile = require('lib.guards.report').refuses, 'guard leaders: store 2 leads 9 of 9 regions, because of '
-    assert.is_false(refuses { pile .. 'rule a', 'in the replay, guard traffic: store 2 serves all, because of rules a and b' })
-    assert.is_true(refuses { pile .. 'proposals such as "mine"' })
-    assert.is_true(refuses { pile .. 'rule a', 'guard movement: region 1 has gone back, because of rule a' })
-    assert.is_true(refuses { 'in the replay, a plan fails: guard leaders: no' })
+    local report = require 'lib.guards.report'
+    local function refuses(rows)
+      local harms, _, sources = report.warnings { guards = rows }
+      return report.refuses(harms, sources)
+    end
+    local pile = { name = 'leaders', found = 'store 2 leads 9 of 9 regions, because of proposals in the name of a rule' }
+    assert.is_false(refuses { pile, { name = 'traffic', found = 'store 2 serves all' } })
+    assert.is_true(refuses { { name = 'leaders', found = 'store 2 leads 9 of 9 regions', is_of_pass = true } })
+    assert.is_true(refuses { pile, { name = 'movement', found = 'region 1 has gone back' } })
+    assert.is_true(report.refuses({ 'in the replay, a plan fails: guard leaders: no' }, {}))
   end)
 end)
 

@@ -24,6 +24,7 @@ local GROWTH_MAX, REGIONS_SPARED = 10, 2000 -- a replay ends at so many times to
 ---@field player kv.Player
 ---@field scopes { name: string, bounds: string[] }[]
 ---@field harms string[]
+---@field sources kv.HarmSources
 ---@field silences string[]  of guards that give no verdict
 ---@field failure? string  of a plan
 ---@field printed string[]  by the policy
@@ -58,10 +59,10 @@ local function play(day, stage, is_new, ms, deadline)
     if status ~= shown then stage.show(status) end
     shown, paused, failure = status, paused or progress.paused[1], failure or progress.failed > 0 and plan_error(day.call) or nil
   until player.ms >= ms or is_late() or #player.tracks > GROWTH_MAX * day.regions + REGIONS_SPARED
-  local harms, silences = guard_report.warnings(day.call('policy.rules').guards)
+  local harms, silences, sources = guard_report.warnings(day.call('policy.rules').guards)
   if paused then harms[#harms + 1] = ('region %s goes back and forth: %s'):format(tostring(paused.id), paused.why) end
   return { player = player, scopes = day.call 'replay.scopes', harms = harms, silences = silences, failure = failure,
-    printed = output.lines }
+    sources = sources, printed = output.lines }
 end
 
 --- Returns the name of the narrowest rule whose scope has a key.

@@ -52,7 +52,7 @@ local COUNTS = { move = 'moves', transfer_leader = 'transfers', split = 'splits'
 ---@field survives { scope: string, survives: string }[] at rest
 ---@field lowered string[] the warnings of keys that survive less than before
 ---@field harms string[] the warnings of guards
----@field mild? table<string, true> the guards whose harms --strict accepts
+---@field sources? kv.HarmSources
 ---@field printed string[] by the policy
 ---@field latencies? kv.ScopeLatency[] added by preview.lua
 ---@field replay? kv.Comparison the same
@@ -264,8 +264,8 @@ end
 ---@param call kv.ReplayCall
 ---@param report kv.Forecast
 local function check_guards(call, report)
-  local harms, failures, mild = guard_report.warnings(call('policy.rules').guards)
-  report.harms, report.mild = harms, mild
+  local harms, failures, sources = guard_report.warnings(call('policy.rules').guards)
+  report.harms, report.sources = harms, sources
   for _, text in ipairs(harms) do table.insert(report.warnings, text) end
   for _, text in ipairs(failures) do table.insert(report.warnings, text) end
 end

@@ -156,7 +156,7 @@ local function refuse_harm(given, report, done)
     cli.fail(cli.NO, ANY_HARM, 'finds harm', done, 'if you want that, name the guard in `intended` of the rule, or ')
   end
   if given.strict_guards and report.unfinished then cli.fail(cli.NO, ANY_HARM, 'has not finished', done, 'to go on, ') end
-  if given.strict and guard_report.refuses(report.harms, report.mild) then cli.fail(cli.NO, HARM, done) end
+  if given.strict and guard_report.refuses(report.harms, report.sources) then cli.fail(cli.NO, HARM, done) end
 end
 
 --- Shows what a push will do, and ends the command unless the user wants that.

@@ -106,12 +106,14 @@ local function compare(report, day, ms, candidate, deadline)
     open = function(is_new) open(start, is_new and candidate or {}) end,
     show = show_status, now = posix.now, deadline = deadline, has_new = has_new_policy(candidate),
   })
-  local known = table.concat(report.harms, '\n')
+  local sources, has_warned = report.sources or {}, {}
+  report.sources = sources
+  for _, source in pairs(sources) do has_warned[source.guard] = true end
   for _, harm in ipairs(run.harms) do
-    local guard, text = harm:match '^guard .-:', 'in the replay, ' .. harm
-    if not (guard and known:find(guard, 1, true)) then
+    local source, text = run.sources[harm], 'in the replay, ' .. harm
+    if not (source and has_warned[source.guard]) then
       table.insert(report.warnings, text)
-      if guard then table.insert(report.harms, text) end
+      if source then report.harms[#report.harms + 1], sources[text] = text, source end
     end
   end
   for _, text in ipairs(run.silences) do
@@ -274,7 +276,7 @@ function preview.command(given, dir)
   local report = preview.run(given)
   local code = preview.show(report)
   if given.strict_guards and (report.harms[1] or report.unfinished) then return cli.NO end
-  return given.strict and (report.lowered[1] or guard_report.refuses(report.harms, report.mild)) and cli.NO or code
+  return given.strict and (report.lowered[1] or guard_report.refuses(report.harms, report.sources)) and cli.NO or code
 end
 
 --- Runs `flotilla policy capture`.

@@ -8,8 +8,8 @@ return {
   doc = 'rules that stay unmet, and quotas that fail',
   lasting_ms = 120000,
   harm = function(_, now)
-    local failure = (now.quotas or {}).error
-    local file = failure and failure:match 'quotas/[^:]*%.lua'
+    local quotas = now.quotas or {}
+    local failure, file = quotas.error, quotas.failed_file
     if file and now.changed[file] then return 'a quota fails: ' .. failure, { name = file, reason = file, is_failure = true } end
     local unmet = (now.unmet_rules or {})[1] -- those with a cause come first
     if unmet then return unmet.text, unmet.cause, --[[ only_alerts ]] not unmet.cause end

@@ -45,6 +45,7 @@ local STRICT = { leaders = true, movement = true, regions = true, traffic = true
 ---@field since table<string, number>  guard -> since when it returns harm
 ---@field found table<string, string>  guard -> the first harm of this policy that has lasted
 ---@field advice? table<string, string>  guard -> how to declare that harm as intended
+---@field of_pass? table<string, true>  the guards whose `found` has a pass as its cause
 ---@field unmet? table<string, number>  guard -> since when it returns an unmet goal. That outlasts a policy
 ---@field newest_namespace? integer  the greatest id at the last run
 ---@field settings? kv.Settings  of this policy; nil: the same as those of `before`
@@ -63,6 +64,7 @@ local STRICT = { leaders = true, movement = true, regions = true, traffic = true
 ---@field advice? string  how to declare the harm as intended
 ---@field unmet? string  a goal that stays unmet, by no fault of this revision
 ---@field intended? string  harm that a rule declares
+---@field is_of_pass? boolean  a pass is the cause of `harm`, or else of `found`
 ---@field only_warns? boolean  in a preview with --strict
 ---@field error? string
 
@@ -190,12 +192,15 @@ local function ask(file, memory, now, intents)
     if intent.excuses(intents[plain_name], (finding or {}).cause) then text = nil end
   end
   local is_goal = finding and finding.only_alerts
-  memory.unmet, memory.advice = memory.unmet or {}, memory.advice or {}
+  local is_of_pass = finding and finding.is_of_pass or nil
+  memory.unmet, memory.advice, memory.of_pass = memory.unmet or {}, memory.advice or {}, memory.of_pass or {}
   row.unmet = if_lasting(memory.unmet, file, is_goal and text or nil, now.at_ms)
   row.harm = if_lasting(memory.since, file, not is_goal and text or nil, now.at_ms)
   if row.harm and not memory.found[name] then
     memory.found[name], memory.advice[name] = row.harm, intent.advice(plain_name, (finding or {}).cause)
+    memory.of_pass[name] = is_of_pass
   end
+  if row.harm then row.is_of_pass = is_of_pass elseif memory.found[name] then row.is_of_pass = memory.of_pass[name] end
   row.suspects = not (row.harm or is_goal) and text or nil
   row.error, row.found, row.advice = failure, memory.found[name], memory.found[name] and memory.advice[name]
   return row

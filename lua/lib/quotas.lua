@@ -46,7 +46,7 @@ local NO_SIZE = { bytes = 0, tombstones = 0, most = math.huge, leaders = {}, bou
 ---@field namespaces table<integer, kv.Surveyed>  by id
 ---@field sources table<string, kv.Sources|false>  by the name of each namespace; false: it has no quota
 ---@field users { user: string, file: string, connections: number?, used_connections: integer? }[]
----@field errors string[]
+---@field errors { file: string, text: string }[]
 ---@field warnings string[]
 
 local loaded, protect = files.load({}, pcall), pcall ---@type kv.Quotas, kv.Protect
@@ -76,7 +76,7 @@ function quotas.try(view)
       local sources = {}
       for field in pairs(each.limits) do sources[field] = each end
       limits.of(calls, sources, { name = each.subject:gsub('[*?]', '1'), id = 1, bytes = 0 }, {})
-      if calls.errors[1] then error(calls.errors[1], 0) end
+      if calls.errors[1] then error(calls.errors[1].text, 0) end
     end
   end
 end

@@ -90,7 +90,8 @@ local function split_if_needed(round, region)
   end)
   if key and has_many_keys then why = ('%.0f keys, over max_keys %.0f'):format(region.keys, max_keys) end
   if is_one_group then why = ('one group of Redis keys, which stays whole up to %d times max_bytes'):format(REDIS_KEY_REGIONS) end
-  local rule = key and (rules:at(region).prefs.set_by or {})[why:match 'over (max_%a+)']
+  local exceeded = has_many_keys and 'max_keys' or region.bytes > limits.max_bytes and 'max_bytes' or is_busy and 'max_ops'
+  local rule = key and (rules:at(region).prefs.set_by or {})[exceeded]
   if rule then why = ('%s of rule %s'):format(why, rule) end
   round:take(region, key and { kind = 'split', key = key, reason = why }, why)
 end

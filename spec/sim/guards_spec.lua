@@ -53,6 +53,17 @@ describe('a guard', function()
     wait_for('movement', '^regions keep going back.*because of rule flee', 300)
   end)
 
+  it('reports whether a pass or a rule is the cause', function()
+    start(made_up { stores = 3, regions = 6 })
+    local guard = "return { doc = 'x', harm = function() return 'harm', { name = 'n', reason = 'r', moves = 1, is_rule = %s } end }"
+    c:script('guards/pass.lua', guard:format 'false')
+    c:script('guards/rule.lua', guard:format 'true')
+    wait_for('rule', '^harm', 60)
+    local of_pass = {}
+    for _, row in ipairs(c:ask('policy.rules').guards.guards) do of_pass[row.name] = row.is_of_pass end
+    assert.same({ pass = true }, of_pass)
+  end)
+
   it('can be turned off, but not by a file that has its name by accident', function()
     start(made_up { stores = 3, regions = 12 })
     c:script('guards/leaders.lua', 'return { check = error }')

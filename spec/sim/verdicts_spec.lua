@@ -55,7 +55,36 @@ local function assert_passed(policy, options)
   assert.equal('passed', trial.reason or trial.verdict)
 end
 
+--- The namespace `bulk` has so many regions, and the rest of the cluster about 16.
+local function with_bulk(regions)
+  c = sim.cluster {}
+  c:namespace 'bulk'
+  for i = 2, regions do c:split(('k%03d'):format(i), 'bulk') end
+  for i = 1, 14 do c:split(('k%03d'):format(i)) end
+  c:settle()
+end
+
 describe('a trial undoes', function()
+  it('a rule that gathers the leaders of one namespace, if these are nearly all', function()
+    with_bulk(80)
+    assert_undone('guard leaders: store 2 leads 8%d of 9%d regions, because of rule r',
+      rule('may_lead = function(store) return store.id == 2 end', "{ namespace = 'bulk' }"))
+  end)
+
+  it('a rule that keeps the leaders of one namespace moving', function()
+    with_bulk(32)
+    assert_undone('guard movement: .*because of rule r',
+      rule('prefer_leader = function(store, _, context) return store.id ~= context.region.leader end', "{ namespace = 'bulk' }"))
+  end)
+
+  it('a quota whose function fails', function()
+    c = sim.cluster {}
+    c:namespace 'shop'
+    local limit = "function(_, namespace) return assert(namespace.id == 1 and 100, 'oops') end"
+    assert_undone('guard goals: a quota fails: quotas/shop.lua:1: .*oops, because of quotas/shop.lua',
+      { ['quotas/shop.lua'] = ("return { namespace = 'shop', ops_per_s = %s }"):format(limit) })
+  end)
+
   it('a rule that sends data away from its callers, and says how to declare that', function()
     two_continents('prefer_replica = ' .. EU)
     load { zone = 'fra' }

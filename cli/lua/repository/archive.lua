@@ -51,6 +51,7 @@ local POLL_MS, POLLS_LATE, POLLED_FILE_MS_MAX = 1000, 3, 30000 -- see archive.po
 ---@field bytes number
 ---@field stored_ms number   by the clock of the storage
 ---@field problem string?    why it is damaged
+---@field has_wrong_size boolean?
 ---@field is_marked boolean  a reading has found that, and has left NAME.damaged
 
 ---@class repository.Changes  the content of a file
@@ -171,7 +172,8 @@ local function listed_file(folder, is_marked, name, bytes, ms)
   local file = archive.file_named(folder, name)
   if not file then return nil end
   file.stored_ms, file.is_marked = assert(tonumber(ms)), is_marked[name] or false
-  file.problem = tonumber(bytes) ~= file.bytes and 'has a wrong size' or file.is_marked and 'was changed' or nil
+  file.has_wrong_size = tonumber(bytes) ~= file.bytes
+  file.problem = file.has_wrong_size and 'has a wrong size' or file.is_marked and 'was changed' or nil
   return file
 end
 

@@ -72,7 +72,7 @@ function moments.verify(repo)
   local count, bytes = 0, 0
   archive.in_batches(repo, archive.folders(repo), function(files)
     local readable = {}
-    for _, file in ipairs(files) do readable[#readable + 1] = file.problem ~= 'has a wrong size' and file or nil end
+    for _, file in ipairs(files) do readable[#readable + 1] = not file.has_wrong_size and file or nil end
     archive.read(repo, readable, function(file, changes)
       if changes and repo.keys.secret then
         settings.decode(archive.unseal(repo, changes.sealed_settings))

@@ -34,6 +34,7 @@ local ENDLESS = 'it does not end within its limits of instructions and memory: d
 ---@class kv.Finding what a guard has returned
 ---@field text string  with the cause
 ---@field cause? kv.Cause
+---@field is_of_pass? boolean  the cause is the proposals of a pass
 ---@field only_alerts boolean
 
 local loaded = {} ---@type table<string, kv.GuardFile|false>  by path; false: a plain module
@@ -116,7 +117,8 @@ local function describe_harm(guard, before, now)
   end
   local finding = { text = shortened(harm), only_alerts = only_alerts == true }
   if not cause then return finding end
-  local name = (cause.is_rule or not cause.moves) and cause.name or ('proposals such as "%s"'):format(cause.reason)
+  finding.is_of_pass = not ((cause.is_rule or not cause.moves) and cause.name)
+  local name = finding.is_of_pass and ('proposals such as "%s"'):format(cause.reason) or cause.name
   finding.text = ('%s, because of %s'):format(finding.text, name)
   finding.cause = { name = tostring(name), is_rule = cause.is_rule, file = tostring(cause.file), is_failure = cause.is_failure }
   return finding

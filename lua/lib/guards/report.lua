@@ -4,33 +4,43 @@
 
 local report = {}
 
+---@alias kv.HarmSources table<string, { guard: string, is_mild: boolean }>  by the text of each harm that a guard has found
+
+--- Returns true if --strict accepts the harm of a guard. A rule may ask for all leaders in one place, as for a primary site,
+--- and their requests go with them. So such a pile counts only if the proposals of a pass have made it.
+---@param guard kv.GuardRow
+---@return boolean
+local function is_mild(guard)
+  return guard.only_warns or (guard.name == 'leaders' or guard.name == 'traffic') and not guard.is_of_pass
+end
+
 ---@param given kv.GuardReport
 ---@return string[] harms  also those that are over
 ---@return string[] failures
----@return table<string, true> mild  the names of the guards whose harms --strict accepts
+---@return kv.HarmSources sources
 function report.warnings(given)
-  local mild = {}
+  local sources = {}
   local harms, failures = {}, { given.error and 'the guards give no verdict: ' .. given.error:match '^[^\n]*' }
   for _, guard in ipairs(given.guards or {}) do
-    if guard.found then harms[#harms + 1] = ('guard %s: %s'):format(guard.name, guard.harm or guard.found) end
     local other = guard.unmet or guard.only_warns and guard.suspects -- a preview comes to rest before that has lasted
-    if other and not guard.found then harms[#harms + 1] = ('guard %s: %s'):format(guard.name, other) end
-    mild[guard.name] = guard.only_warns
+    local text = guard.found and (guard.harm or guard.found) or other
+    if text then
+      harms[#harms + 1] = ('guard %s: %s'):format(guard.name, text)
+      sources[harms[#harms]] = { guard = guard.name, is_mild = is_mild(guard) }
+    end
     if guard.error then failures[#failures + 1] = ('guard %s gives no verdict: %s'):format(guard.name, guard.error) end
   end
-  return harms, failures, mild
+  return harms, failures, sources
 end
 
---- Returns true if --strict refuses a policy with these harms. A rule may ask for all leaders in one place, as for a primary
---- site, and their requests go with them. So such a pile counts only if the proposals of a pass have made it.
+--- Returns true if --strict refuses a policy with these harms.
 ---@param harms string[]  of a preview
----@param mild? table<string, true>  as report.warnings() returns it
+---@param sources? kv.HarmSources
 ---@return boolean
-function report.refuses(harms, mild)
+function report.refuses(harms, sources)
   for _, harm in ipairs(harms) do
-    local guard = harm:gsub('^in the replay, ', ''):match '^guard (.-):'
-    local is_asked_for = (guard == 'leaders' or guard == 'traffic') and not harm:find ', because of proposals '
-    if not is_asked_for and not (mild or {})[guard] then return true end
+    local source = (sources or {})[harm]
+    if not (source and source.is_mild) then return true end
   end
   return false
 end

@@ -68,7 +68,7 @@ end
 ---@field context kv.QuotaContext
 ---@field protect kv.Protect
 ---@field resting table<function, { until_ms: number, text: string }>  kept between runs
----@field errors string[]
+---@field errors { file: string, text: string }[]
 
 --- Returns the value of a limit; nil if its function fails.
 ---@param calls kv.LimitCalls
@@ -90,7 +90,7 @@ local function value_of(calls, quota, field, subject)
     rest.text = rest.text:gsub('^lib/quotas/limits%.lua:%d+: ', '') -- the view raises its errors in limits.context()
     if not rest.text:find(quota.file .. ':', 1, true) then rest.text = ('%s: %s: %s'):format(quota.where(field), field, rest.text) end
   end
-  table.insert(calls.errors, rest.text)
+  table.insert(calls.errors, { file = quota.file, text = rest.text })
 end
 
 ---@param calls kv.LimitCalls

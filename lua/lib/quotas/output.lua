@@ -95,6 +95,7 @@ end
 ---@field tombstones? number  the multiple of its bytes from which the tombstones of a namespace raise an alert
 ---@field warnings? string[]
 ---@field error? string  of a function, whose last result stays in force
+---@field failed_file? string  the quota of that function
 
 ---@class kv.QuotaRow a limit that is not set is nil
 ---@field namespace string
@@ -127,8 +128,9 @@ local function rounded(x, step) return math.floor(x / step + 0.5) / (1 / step) e
 ---@param params table  those of quota.lua
 ---@return kv.QuotaReport
 function output.report(survey, tenants, decisions, connections, params)
+  local failure = survey.errors[1] or {}
   local report = { namespaces = {}, users = survey.users, warn = params.warn, resume = params.resume,
-    tombstones = params.tombstones, warnings = survey.warnings, error = survey.errors[1] }
+    tombstones = params.tombstones, warnings = survey.warnings, error = failure.text, failed_file = failure.file }
   for i, tenant in ipairs(tenants) do
     local known, decision = survey.namespaces[tenant.id], decisions[tenant.id]
     local used = decision.used

@@ -15,7 +15,11 @@ from stores import Process
 from waiting import LONG_PATIENCE_SECONDS, Failure, command, eventually, require
 
 NODE_ALERT_SECONDS = 150  # the rules wait a minute; applications give up after three
-HARMFUL_RULE = "return { may_lead = function(store) return store.labels.host == 'host2' end }"
+# spec/sim/verdicts_spec.lua has this rule too
+HARMFUL_RULE = """return {
+  scope = { namespace = 'bulk' },
+  prefer_leader = function(store, _, context) return store.id ~= context.region.leader end,
+}"""
 
 
 class Faults:
