@@ -6,6 +6,7 @@
 
 #include "base/hex.h"
 #include "base/utf8.h"
+#include "base/value_json.h"
 
 static enum assertion_fault fail(struct err *e, enum assertion_fault fault, const char *member)
 {
@@ -172,17 +173,15 @@ enum assertion_fault assertion_json_read(const struct value *object, struct buf 
 enum assertion_fault assertion_json_parse(struct bytes text, struct value **ret, struct err *e)
 {
     enum { KEYS_MAX = 64 }; /* of one object; an assertion has far fewer */
-    struct err why = { 0 };
-    err_t rc = value_from_json_limited(text, KEYS_MAX, ret, &why);
+    bool has_duplicate;
+    err_t rc = value_json_read(text, KEYS_MAX, ret, &has_duplicate, e);
     if (rc == ERR_OK)
         return ASSERTION_NONE;
-    err_set(e, rc, "%s", why.msg);
     if (rc == ERR_TOO_LARGE)
         return ASSERTION_RECORD_TOO_LONG;
     if (rc == ERR_NOMEM)
         return ASSERTION_NO_MEMORY;
-    return strstr(why.msg, "a key occurs twice") != NULL ? ASSERTION_JSON_DUPLICATE_MEMBER
-                                                         : ASSERTION_JSON_MALFORMED;
+    return has_duplicate ? ASSERTION_JSON_DUPLICATE_MEMBER : ASSERTION_JSON_MALFORMED;
 }
 
 /* ---- Writing ------------------------------------------------------------------------------ */

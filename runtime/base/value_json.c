@@ -178,9 +178,10 @@ err_t value_to_json(const struct value *v, bool pretty, struct buf *ret)
 
 struct reader {
     const uint8_t *begin, *at, *end;
-    size_t items;    /* values that were read so far */
-    size_t keys_max; /* of one object */
-    bool is_exact;   /* as in value_json_read_exact() */
+    size_t items;       /* values that were read so far */
+    size_t keys_max;    /* of one object */
+    bool is_exact;      /* as in value_json_read_exact() */
+    bool has_duplicate; /* a key that occurs twice has ended the parse */
     struct err *e;
 };
 
@@ -404,8 +405,9 @@ static err_t take_member(struct reader *r, struct value *map, int depth)
         rc = syntax_error(r, "no \":\" after a key");
     if (rc == ERR_OK) {
         struct value *to = value_set_bytes(map, buf_bytes(&key));
-        rc = map->count == keys_before ? syntax_error(r, "a key occurs twice")
-                                       : take_value(r, to, depth + 1);
+        r->has_duplicate = map->count == keys_before;
+        rc =
+            r->has_duplicate ? syntax_error(r, "a key occurs twice") : take_value(r, to, depth + 1);
     }
     buf_free(&key);
     return rc;
@@ -456,22 +458,17 @@ static err_t take_value(struct reader *r, struct value *ret, int depth)
     return ERR_OK;
 }
 
-static err_t parse(struct bytes text, size_t keys_max, bool is_exact, struct value **ret,
-                   struct err *e)
+static err_t parse(struct reader *r, struct bytes text, struct value **ret)
 {
-    struct reader r = { .begin = text.data,
-                        .at = text.data,
-                        .end = text.data + text.len,
-                        .keys_max = keys_max,
-                        .is_exact = is_exact,
-                        .e = e };
+    r->begin = r->at = text.data;
+    r->end = text.data + text.len;
     if (text.len > VALUE_TEXT_MAX)
-        return too_large(&r, "bytes of text", VALUE_TEXT_MAX);
+        return too_large(r, "bytes of text", VALUE_TEXT_MAX);
     struct value *v = value_new(VALUE_NIL);
-    err_t rc = take_value(&r, v, 0);
-    skip_space(&r);
-    if (rc == ERR_OK && r.at != r.end)
-        rc = syntax_error(&r, "text after the end of the value");
+    err_t rc = take_value(r, v, 0);
+    skip_space(r);
+    if (rc == ERR_OK && r->at != r->end)
+        rc = syntax_error(r, "text after the end of the value");
     if (rc == ERR_OK)
         *ret = v;
     else
@@ -486,10 +483,19 @@ err_t value_from_json(struct bytes text, struct value **ret, struct err *e)
 
 err_t value_from_json_limited(struct bytes text, size_t keys_max, struct value **ret, struct err *e)
 {
-    return parse(text, keys_max, /* is_exact */ false, ret, e);
+    return parse(&(struct reader){ .keys_max = keys_max, .e = e }, text, ret);
 }
 
 err_t value_json_read_exact(struct bytes text, size_t keys_max, struct value **ret, struct err *e)
 {
-    return parse(text, keys_max, /* is_exact */ true, ret, e);
+    return parse(&(struct reader){ .keys_max = keys_max, .is_exact = true, .e = e }, text, ret);
+}
+
+err_t value_json_read(struct bytes text, size_t keys_max, struct value **ret, bool *has_duplicate,
+                      struct err *e)
+{
+    struct reader r = { .keys_max = keys_max, .e = e };
+    err_t rc = parse(&r, text, ret);
+    *has_duplicate = r.has_duplicate;
+    return rc;
 }

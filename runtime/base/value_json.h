@@ -1,4 +1,4 @@
-/* JSON that a user has written as the arguments of a call. */
+/* Variants of value_from_json_limited(). */
 #pragma once
 
 #include "base/value.h"
@@ -7,3 +7,6 @@
  * two ids equal. A number with a point or an exponent is still a double. */
 MUST_USE err_t value_json_read_exact(struct bytes text, size_t keys_max, struct value **ret,
                                      struct err *e);
+/* Like value_from_json_limited(). Always sets `has_duplicate`: true if the error is a key that occurs twice. */
+MUST_USE err_t value_json_read(struct bytes text, size_t keys_max, struct value **ret,
+                               bool *has_duplicate, struct err *e);
