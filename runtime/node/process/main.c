@@ -702,7 +702,7 @@ static int with_world(const struct config *config, struct config *again, const c
         code = NODE_EXIT_CLEAN;
     logger_free(p.log);
     output_close(&p.lines.output, NODE_SERVICE_READER_MS);
-    node_service_print_failure(&p.failure);
+    node_service_print_failure(&p.failure, p.config->data_dir);
     umask(p.umask);
     return code;
 }

@@ -1,7 +1,7 @@
 #include "process/service.h"
 
-#include <errno.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdlib.h>
@@ -51,14 +51,23 @@ uint64_t node_service_watchdog_us(void)
                                                                             : 0;
 }
 
-void node_service_print_failure(const struct err *e)
+/* For nftw(): ends the walk at a file of another user that this one cannot change. */
+static int stop_at_foreign(const char *path, const struct stat *file, int kind, struct FTW *place)
 {
-    if (geteuid() != 0 && strstr(e->msg, strerror(EACCES)) != NULL)
+    return kind != FTW_NS && file->st_uid != geteuid() && access(path, R_OK | W_OK) != 0 &&
+           strcmp(path + place->base, "lost+found") != 0;
+}
+
+void node_service_print_failure(const struct err *e, const char *data_dir)
+{
+    enum { DESCRIPTORS = 8 };
+    if (e->msg[0] != '\0' && (e->code == ERR_PERMISSION_DENIED || e->code == ERR_IO) &&
+        nftw(data_dir, stop_at_foreign, DESCRIPTORS, /* flags */ 0) > 0)
         node_service_print(
             stderr,
-            "flotilla: %s\nif root has created the node's files, give them to this user: sudo "
-            "chown -R %u DATA_DIR\n",
-            e->msg, (unsigned)geteuid());
+            "flotilla: %s\nanother user owns files of the node; give them to this user: sudo "
+            "chown -R %u %s\n",
+            e->msg, (unsigned)geteuid(), data_dir);
     else if (e->msg[0] != '\0')
         node_service_print(stderr, "flotilla: %s\n", e->msg);
 }
