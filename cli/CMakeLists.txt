@@ -12,6 +12,7 @@ add_layer(cli USES base model sharing import eventual txn assert backup recover 
           repository/standby_changes.c
   TESTS backup/backup_create_test.c backup/restore_rows_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
+target_link_options(cli_new_file_test PRIVATE -Wl,--wrap=fsync)
 target_include_directories(cli_backup_restore_rows_test PRIVATE ${PROJECT_SOURCE_DIR}/client/testing)
 embed_files(layer_cli cli_scripts ${CMAKE_CURRENT_SOURCE_DIR}/lua cli.lua commands.lua help.lua main.lua dispatch.lua run.lua preview.lua comparison.lua forecast.lua forecast_text.lua latencies.lua limited.lua survival.lua history.lua policy_changes.lua app_changes.lua param_value.lua param_labels.lua placement_wait.lua
   app_tables.lua app_timers.lua switchover.lua import/redis_client.lua import/redis_import.lua import/redis_types.lua

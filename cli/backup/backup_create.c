@@ -29,6 +29,7 @@
 #include "client/call.h"
 #include "decode/message.h"
 #include "net/method.h"
+#include "new_file.h"
 #include "progress.h"
 #include "proto/backuppb.h"
 #include "repository/repository.h"
@@ -198,23 +199,15 @@ static err_t target_finish(struct target *t, bool is_incomplete, struct err *e)
         must(asprintf(&t->beside, "%s.incomplete", t->name) < 0 ? ERR_NOMEM : ERR_OK);
         t->name = t->beside;
     }
-    if (fsync(t->fd) != 0 || rename(t->partial, t->name) != 0)
-        return err_errno(e, errno, "could not finish %s", t->name);
-    const char *slash = strrchr(t->name, '/');
-    char *folder = slash == NULL      ? strdup(".")
-                   : slash == t->name ? strdup("/")
-                                      : strndup(t->name, (size_t)(slash - t->name));
-    int fd = folder != NULL ? open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
-    free(folder);
+    bool is_renamed;
+    int error = new_file_finish(t->fd, t->partial, t->name, &is_renamed);
+    if (!is_renamed)
+        return err_errno(e, error, "could not finish %s", t->name);
     free(t->partial);
     t->partial = NULL;
-    err_t rc =
-        fd < 0 || (fsync(fd) != 0 && errno != EINVAL) /* some file systems cannot sync a folder */
-            ? err_errno(e, errno, "%s is written, but its folder could not be synced", t->name)
-            : ERR_OK;
-    if (fd >= 0)
-        close(fd);
-    return rc;
+    return error == 0
+               ? ERR_OK
+               : err_errno(e, error, "%s is written, but its folder could not be synced", t->name);
 }
 
 /* Closes the file. Removes it if target_finish() has not renamed it. */

@@ -209,8 +209,7 @@ static err_t make_folders(struct call *c)
 static err_t write_secret(struct call *c)
 {
     int error = new_file_write(AT_FDCWD, c->text[0], 0600, c->bytes[1]);
-    return error == 0 ? transfer_sync_folder(c->text[0], &c->e)
-                      : err_errno(&c->e, error, "could not write %s", c->text[0]);
+    return error == 0 ? ERR_OK : err_errno(&c->e, error, "could not write %s", c->text[0]);
 }
 
 static err_t list_folder(struct call *c)

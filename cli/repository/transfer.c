@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <libgen.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +13,7 @@
 #include "base/must.h"
 #include "base/u64.h"
 #include "fork_tied.h"
+#include "new_file.h"
 #include "progress.h"
 #include "sim_cluster/program_host.h"
 #include "watchdog.h"
@@ -270,16 +270,9 @@ err_t transfer_write(struct transfer *t, struct bytes bytes, struct err *e)
 
 err_t transfer_sync_folder(const char *path, struct err *e)
 {
-    char *copy = must_format("%s", path);
     WATCHDOG_FOR_BLOCK();
-    int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    err_t rc = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL) /* some file systems cannot do it */
-                   ? ERR_OK
-                   : err_errno(e, errno, "could not sync the folder of %s", path);
-    if (fd >= 0)
-        close(fd);
-    free(copy);
-    return rc;
+    int error = new_file_sync_folder(AT_FDCWD, path);
+    return error == 0 ? ERR_OK : err_errno(e, error, "could not sync the folder of %s", path);
 }
 
 err_t transfer_finish(struct transfer *t, struct err *e)
@@ -289,9 +282,11 @@ err_t transfer_finish(struct transfer *t, struct err *e)
         rc = t->host->write_file(t->host, t->path, buf_bytes(&t->hosted.content), e);
     } else if (t->partial != NULL) {
         WATCHDOG_FOR_BLOCK();
-        rc = fsync(t->fd) == 0 && rename(t->partial, t->path) == 0
-                 ? transfer_sync_folder(t->path, e)
-                 : err_errno(e, errno, "could not write %s", t->path);
+        bool is_renamed;
+        int error = new_file_finish(t->fd, t->partial, t->path, &is_renamed);
+        if (error != 0)
+            rc = err_errno(e, error, "could not %s %s", is_renamed ? "sync the folder of" : "write",
+                           t->path);
         (void)posix_fadvise(t->fd, 0, 0, POSIX_FADV_DONTNEED); /* so that a check reads the disk */
     } else if (t->rclone != 0) {
         close(t->fd);
