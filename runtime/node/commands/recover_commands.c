@@ -547,10 +547,10 @@ err_t node_recovery_run(struct node *n, bool *reopen, struct err *e)
     n->regions = NULL;
     n->store = NULL;
     /* The removal of the file must be durable: if a crash brought the file back, the next start would carry out this
-     * plan again, although the regions have changed since. */
+     * plan again, although the regions have changed since. The open of the store syncs the directory. */
     rc = env_remove(n->env, path, e);
     *reopen = rc == ERR_OK;
-    return rc == ERR_OK ? env_dir_sync(n->env, n->config.data_dir, e) : rc;
+    return rc;
 }
 
 /* ---- The audit record --------------------------------------------------------------------- */

@@ -577,7 +577,7 @@ static err_t move_files(struct storage *store, const char *from, const char *int
     return rc == ERR_OK ? env_dir_sync(env, from, e) : rc;
 }
 
-/* Calls `step` if db/ has a directory with this name, and syncs db/ before and after it. */
+/* Calls `step` if db/ has a directory with this name. Syncs db/ first, because the step relies on that name. */
 static err_t if_present(struct storage *store, const char *name,
                         err_t (*step)(struct storage *store, const char *path, struct err *e),
                         struct err *e)
@@ -588,9 +588,8 @@ static err_t if_present(struct storage *store, const char *name,
     err_t rc = env_stat(store->env, path, &is_dir, &size, e);
     if (rc == ERR_NOT_FOUND)
         rc = ERR_OK;
-    else if (rc == ERR_OK && (rc = env_dir_sync(store->env, store->db_path, e)) == ERR_OK &&
-             (rc = step(store, path, e)) == ERR_OK)
-        rc = env_dir_sync(store->env, store->db_path, e);
+    else if (rc == ERR_OK && (rc = env_dir_sync(store->env, store->db_path, e)) == ERR_OK)
+        rc = step(store, path, e);
     free(path);
     return rc;
 }

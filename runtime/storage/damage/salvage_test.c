@@ -552,16 +552,21 @@ static void add_data_file(struct fixture *f, const char *dir)
     free(path);
 }
 
-/* Cuts the power at each disk operation of the next start, in several ways. Frees `closed`. */
-static void check_start_keeps_data_file(struct fixture *closed)
+/* Cuts the power at each disk operation of the next start, in several ways. Syncs of the directories that contain
+ * `ignored` have no effect in that start, because a file system may need either directory of a rename synced. */
+static void check_start_keeps_data_file(const struct fixture *closed, const char *ignored)
 {
-    enum { CUTS = 12 };
+    enum { CUTS = 12, SYNCS_MAX = 4 };
     for (uint64_t run = 0, is_done = false; !is_done; run++) {
         struct fixture f = *closed;
         f.disk = sim_disk_copy(closed->disk, run);
         fixture_boot(&f);
         sim_disk_stop_at(f.disk, sim_disk_effects(f.disk) + 1 + run / CUTS);
+        for (uint64_t nth = 1; nth <= SYNCS_MAX; nth++)
+            sim_disk_plan_fault(f.disk, SIM_FAULT_LIE, ignored, nth);
         is_done = fixture_open(&f, NULL) == ERR_OK && !sim_disk_stopped(f.disk);
+        CHECK(!is_done || sim_disk_fault_count(f.disk, SIM_FAULT_LIE) > 0);
+        sim_disk_cancel_faults(f.disk);
         fixture_crash(&f, run % CUTS == 0 ? SIM_CRASH_LOSE : SIM_CRASH_SECTORS);
         fixture_reopen(&f);
         CHECK_STR(marks(&f), "abc!efghij");
@@ -569,7 +574,6 @@ static void check_start_keeps_data_file(struct fixture *closed)
         CHECK(sim_disk_contains(f.disk, BYTES("rows of a data file")));
         fixture_free(&f);
     }
-    fixture_free(closed);
 }
 
 TEST(a_salvage_survives_a_crash_at_each_step)
@@ -579,7 +583,9 @@ TEST(a_salvage_survives_a_crash_at_each_step)
     compact(&f);
     fixture_crash(&f, SIM_CRASH_LOSE);
     add_data_file(&f, "/store/db");
-    check_start_keeps_data_file(&f);
+    check_start_keeps_data_file(&f, "/db/" STORE_KEPT_PREFIX); /* where the old files go */
+    check_start_keeps_data_file(&f, "/db/moving");             /* whence the new ones come */
+    fixture_free(&f);
 }
 
 TEST(a_data_file_that_was_put_back_survives_a_crash_at_each_step)
@@ -590,7 +596,8 @@ TEST(a_data_file_that_was_put_back_survives_a_crash_at_each_step)
     restart(&f);
     fixture_crash(&f, SIM_CRASH_LOSE);
     add_data_file(&f, "/store/db/" ENGINE_FOUND);
-    check_start_keeps_data_file(&f);
+    check_start_keeps_data_file(&f, "/db/" ENGINE_FOUND);
+    fixture_free(&f);
 }
 
 TEST(a_full_disk_delays_the_salvage_and_loses_nothing)

@@ -265,7 +265,7 @@ static err_t open_parts(struct storage *store, const struct err *damage, struct 
     }
     free(ident_path);
     /* Init may have been interrupted after it wrote IDENT. If its file INIT stayed and IDENT were lost later, init
-     * would take the store for an incomplete one and delete it. */
+     * would take the store for an incomplete one and delete it. node_recovery_run() relies on this sync too. */
     if (rc == ERR_OK)
         rc = store_remove_mark(store, "INIT", e);
     if (rc == ERR_OK)

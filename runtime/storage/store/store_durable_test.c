@@ -49,6 +49,31 @@ TEST(old_files_that_are_kept_for_good_stay_so_after_a_power_cut)
     fixture_free(&f);
 }
 
+TEST(the_files_of_a_removed_tree_do_not_return_after_a_power_cut)
+{
+    struct fixture f = fixture_ready(1);
+    CHECK_EQ(env_mkdir(f.env, "/store/old", NULL), ERR_OK);
+    CHECK_EQ(env_write_file(f.env, "/store/old/rows", BYTES("rows"), NULL), ERR_OK);
+    CHECK_EQ(env_dir_sync(f.env, "/store", NULL), ERR_OK);
+    CHECK_EQ(store_remove_tree(f.env, "/store/old", NULL), ERR_OK);
+    fixture_crash(&f, SIM_CRASH_LOSE);
+    CHECK(!exists(&f, "/store/old/rows"));
+    fixture_free(&f);
+}
+
+/* A node removes the plan of a recovery, and then opens its store. The plan must not be carried out twice. */
+TEST(an_open_makes_an_earlier_removal_durable)
+{
+    struct fixture f = fixture_ready(1);
+    CHECK_EQ(env_write_file(f.env, "/store/RECOVER", BYTES("a plan"), NULL), ERR_OK);
+    fixture_crash(&f, SIM_CRASH_LOSE);
+    CHECK_EQ(env_remove(f.env, "/store/RECOVER", NULL), ERR_OK);
+    fixture_reopen(&f);
+    fixture_crash(&f, SIM_CRASH_LOSE);
+    CHECK(!exists(&f, "/store/RECOVER"));
+    fixture_free(&f);
+}
+
 static err_t note_kept_file(void *path, const char *name, bool)
 {
     if (bytes_starts_with(BYTES(name), BYTES(STORE_FOR_GOOD_PREFIX)))
