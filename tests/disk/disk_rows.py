@@ -65,6 +65,9 @@ class Rows:
     def scan(self, may_write: bool) -> Iterator[tuple[bytes, bytes]]:
         return self.db.scan()
 
+    def get(self, key: bytes) -> bytes | None:
+        return self.db.get(key)
+
     def put(self, expiry: float = math.inf) -> None:
         """Sends one batch, and raises its first error."""
         keys = self.unsent or [self.new_key() for _ in range(self.batch_rows)]
@@ -103,6 +106,12 @@ class Rows:
         lost = [key for key in missing if self.stored[key] > now]
         require(not lost, f"a write is lost: {len(lost)} of {len(self.stored)} keys are missing")
         return missing
+
+    def check_lasting(self) -> None:
+        """Reads some of the keys that never expire, one by one."""
+        keys = [key for key, expiry in self.stored.items() if expiry == math.inf]
+        for key in keys[::1 + len(keys) // 100]:
+            require(self.get(key) == self.value(key), f"a write is lost: {key[:16].hex()}")
 
 
 class RedisRows(Rows):
@@ -147,6 +156,11 @@ class RedisRows(Rows):
                 raise
             self.remove_together(client, keys[:len(keys) // 2])
             self.remove_together(client, keys[len(keys) // 2:])
+
+    def get(self, key: bytes) -> bytes | None:
+        with self.client() as client:
+            value: bytes | None = client.get(key)
+            return value
 
     def scan(self, may_write: bool) -> Iterator[tuple[bytes, bytes]]:
         """SCAN stores its cursors."""

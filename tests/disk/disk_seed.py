@@ -91,6 +91,7 @@ class Seed:
                 has_expired = min(self.rows.stored.values(), default=math.inf) < time.time()
                 if may_write or not has_expired or error.code != "DISK_FULL":
                     raise
+                self.rows.check_lasting()
                 return set()
 
         return self.served("a read", read, Failure if lags else flotilla.Error)

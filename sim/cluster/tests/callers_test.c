@@ -610,8 +610,9 @@ TEST(overload_of_redis_scripts_gets_tryagain_and_has_no_effect)
     }
     sim_cluster_run(cluster, 2 * SECOND);
     for (unsigned i = 0; i < OFFERED; i++) {
-        CHECK(all[i].reply[0] == ':' || strncmp(all[i].reply, "-TRYAGAIN", 9) == 0);
-        CHECK(all[i].reply[0] == ':' || strstr(all[i].reply, "; last error: ") != NULL);
+        static const char refusal[] =
+            "-TRYAGAIN nothing was done within redis.timeout_ms; last error: the namespace gets more calls";
+        CHECK(all[i].reply[0] == ':' || bytes_starts_with(BYTES(all[i].reply), BYTES(refusal)));
         done += all[i].reply[0] == ':';
         env_stream_close(all[i].stream);
     }
