@@ -3,7 +3,8 @@
 # with a running backup. The backup is of a cluster of three nodes on this machine; it is restored into a single node.
 #
 # During the last backup a client writes (chain.sh), regions are split, and a node is killed. This backup is restored.
-# The script fails unless the restored rows are a consistent snapshot.
+# The script fails unless the restored rows are a consistent snapshot. Last, it restores a namespace of 100 rows from a
+# backup that also has all the others.
 #
 #   KEYS=1000000 REPS=3 RATE=1000 bench/backup.sh
 set -uo pipefail
@@ -78,3 +79,11 @@ restored=$(sum_rows) || die 'the restored rows cannot be read'
 [ "$restored" = "$written" ] || die "the restored node has $restored, but the cluster had $written"
 echo "restored as written: $restored"
 chain_check chain "$chain_before" || die 'the backup is not the state of one moment'
+
+{ "$flotilla" namespace create small && seq -f '{"key_text":"k%g","value_text":"v"}' 100 | "$flotilla" -n small kv load - &&
+    "$flotilla" backup create "$tmp/all" && "$flotilla" backup init "$tmp/vault" --keys "$tmp/keys" &&
+    "$flotilla" backup run "$tmp/vault" --key "$tmp/keys/backup.key"; } &>"$tmp/log" || die "$(cat "$tmp/log")"
+TIMEFORMAT='100 rows from a file: %U s user, %S s system'
+time "$flotilla" restore "$tmp/all" --namespace small --as from-file || die 'the restore has failed'
+TIMEFORMAT='100 rows from a repository: %U s user, %S s system'
+time "$flotilla" restore "$tmp/vault" --key "$tmp/keys/restore.key" --namespace small --as from-vault || die 'the restore has failed'

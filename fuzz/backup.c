@@ -11,7 +11,7 @@
 #include "fuzz.h"
 
 struct source {
-    struct bytes left;
+    struct bytes left, all;
 };
 
 /* Reads the next bytes of the input, for backup_reader_new(). */
@@ -23,6 +23,15 @@ static err_t read_source(void *user, void *to, size_t len, size_t *got, struct e
     if (*got > 0)
         memcpy(to, s->left.data, *got);
     s->left = bytes_from(s->left.data + *got, s->left.len - *got);
+    return ERR_OK;
+}
+
+static err_t seek_source(void *user, uint64_t offset, struct err *e)
+{
+    struct source *s = user;
+    (void)e;
+    FUZZ_CHECK(offset <= s->all.len);
+    s->left = bytes_from(s->all.data + offset, s->all.len - offset);
     return ERR_OK;
 }
 
@@ -46,15 +55,18 @@ static void check_rows(struct bytes in)
     buf_free(&again);
 }
 
-/* Reads `file` as the file of a backup, and checks its rows. */
-static void check_file(struct bytes file)
+/* Reads `file` as the file of a backup, and checks its rows. `ns`: the namespace to select; 0: none. */
+static void read_file(struct bytes file, uint32_t ns)
 {
-    struct source source = { file };
+    struct source source = { file, file };
+    struct backup_selection selection = { 0 };
     struct backup_reader *r = NULL;
     struct err e = { 0 };
     struct bytes rows;
     bool end = false;
     err_t rc = backup_reader_new(read_source, &source, &r, &e);
+    if (rc == ERR_OK && ns != 0)
+        rc = backup_reader_select(r, ns, seek_source, file.len, &selection, &e);
     while (rc == ERR_OK && !end) {
         rc = backup_reader_rows(r, &rows, &end, &e);
         if (rc == ERR_OK && !end)
@@ -62,8 +74,26 @@ static void check_file(struct bytes file)
     }
     FUZZ_CHECK((rc == ERR_OK) == (e.msg[0] == 0));
     if (rc == ERR_OK)
-        FUZZ_CHECK(source.left.len == 0);
+        FUZZ_CHECK(selection.has_index || source.left.len == 0);
     backup_reader_free(r);
+}
+
+static void check_file(struct bytes file)
+{
+    read_file(file, 0);
+    read_file(file, 1);
+}
+
+/* Gives the blocks of a file right checksums, so that a changed index reaches its decoder. */
+static void repair_checksums(uint8_t *file, size_t len)
+{
+    while (len >= 36 && load_u64(file + 24) <= len - 36) {
+        size_t block = 36 + (size_t)load_u64(file + 24);
+        store_u32(file + 32, 0);
+        store_u32(file + 32, crc32c(0, bytes_from(file, block)));
+        file += block;
+        len -= block;
+    }
 }
 
 /* The kinds of blocks, as in runtime/backup/file.c. */
@@ -119,12 +149,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size == 0)
         return 0;
     struct bytes in = fuzz_copy(bytes_from(data + 1, size - 1));
-    if (data[0] % 3 == 0)
+    if (data[0] % 3 == 0) {
         check_file(in);
-    else if (data[0] % 3 == 1)
-        (void)check_rows(in);
-    else
+        repair_checksums((uint8_t *)(uintptr_t)in.data, in.len);
+        check_file(in);
+    } else if (data[0] % 3 == 1) {
+        check_rows(in);
+    } else {
         check_blocks(in);
+    }
     free((void *)(uintptr_t)in.data);
     return 0;
 }

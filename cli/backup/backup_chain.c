@@ -21,6 +21,7 @@ struct file {
     struct backup_source source;
     off_t begin; /* offset of the backup's first byte; -1: a pipe, which can be read only once */
     struct backup_reader *reader;
+    struct backup_selection selection;
 };
 
 struct backup_chain {
@@ -30,6 +31,8 @@ struct backup_chain {
     uint64_t rows;                /* number of rows that were returned */
     uint64_t earlier_bytes;       /* size of the files before `current` */
     struct backup_moment *moment; /* the changes after the last file; NULL: none */
+    uint32_t selected;            /* the only namespace whose rows are returned; 0: all are */
+    struct backup_sums *selected_sums; /* of its rows so far */
     struct file files[];
 };
 
@@ -94,6 +97,38 @@ static err_t read_file(void *user, void *to, size_t len, size_t *got, struct err
                              : backup_read_fd(&f->source, to, len, got, e);
 }
 
+static err_t seek_file(void *user, uint64_t offset, struct err *e)
+{
+    struct file *f = user;
+    if (f->sealed != NULL)
+        return sealed_seek(f->sealed, offset, e);
+    return lseek(f->source.fd, f->begin + (off_t)offset, SEEK_SET) >= 0
+               ? ERR_OK
+               : err_errno(e, errno, "could not read the backup");
+}
+
+int backup_chain_select(struct backup_chain *c, uint32_t ns)
+{
+    struct file *last = &c->files[c->count - 1];
+    struct err e = { 0 };
+    c->selected = 0;
+    for (int i = c->count - 1; i >= 0; i--) {
+        struct file *f = &c->files[i];
+        uint64_t size =
+            f->sealed != NULL ? sealed_size(f->sealed) : f->source.size - (uint64_t)f->begin;
+        if (backup_reader_select(f->reader, ns, seek_file, size, &f->selection, &e) != ERR_OK)
+            return backup_error(c->cli, f->name, &e);
+        if (f->sealed != NULL)
+            sealed_pause(f->sealed);
+        if (!last->selection.has_index)
+            return CLI_OK;
+    }
+    c->selected = ns;
+    backup_sums_free(c->selected_sums);
+    c->selected_sums = backup_sums_new(backup_reader_head(last->reader)->sums_key);
+    return CLI_OK;
+}
+
 int backup_chain_rewind(struct backup_chain *c)
 {
     struct err e = { 0 };
@@ -112,7 +147,7 @@ int backup_chain_rewind(struct backup_chain *c)
         if (f->sealed != NULL) /* its turn may come hours later */
             sealed_pause(f->sealed);
     }
-    return CLI_OK;
+    return c->selected != 0 ? backup_chain_select(c, c->selected) : CLI_OK;
 }
 
 /* Checks file `i`. File 0 must be a full backup, and any other one an incremental backup with the changes since the
@@ -225,6 +260,7 @@ void backup_chain_close(struct backup_chain *c)
         free(c->files[i].name);
     }
     backup_moment_free(c->moment);
+    backup_sums_free(c->selected_sums);
     buf_free(&c->kept);
     free(c);
 }
@@ -238,7 +274,20 @@ static bool is_replaced(const struct backup_chain *c, const struct backup_row *r
     for (int i = c->current + 1; i < c->count; i++)
         if (backup_sums_changed(backup_reader_head(c->files[i].reader)->changed, row))
             return true;
-    return c->moment != NULL && backup_moment_replaces(c->moment, row);
+    return false;
+}
+
+/* Compares the rows of the selected namespace with their checksum in the last file. */
+static int check_selected(const struct backup_chain *c)
+{
+    const struct file *last = &c->files[c->count - 1];
+    const struct backup_sum sum = backup_sums_of_namespace(c->selected_sums, c->selected);
+    return memcmp(&sum, &last->selection.sum, sizeof sum) == 0
+               ? CLI_OK
+               : cli_fail(
+                     c->cli, CLI_NO,
+                     "%s: the rows of the namespace do not match their checksum, so %s damaged",
+                     last->name, c->count > 1 ? "this file or an earlier one is" : "the file is");
 }
 
 static int rows_of_files(struct backup_chain *c, struct bytes *rows, bool *end)
@@ -260,15 +309,19 @@ static int rows_of_files(struct backup_chain *c, struct bytes *rows, bool *end)
             f->reader = NULL;
             c->current++;
         }
-        return CLI_OK;
+        return *end && c->selected != 0 ? check_selected(c) : CLI_OK;
     }
     /* Rows of the last file are returned as they are, because no later file can replace them. For an earlier file, the
      * rows that are still current are copied to `kept` and returned from there. */
-    bool is_final = is_last_file && c->moment == NULL;
+    bool is_final = is_last_file && c->moment == NULL && c->selected == 0;
     *rows = in;
     buf_clear(&c->kept);
-    while (backup_row_take(&in, &row)) {
-        if (is_replaced(c, &row))
+    for (struct bytes before = in; backup_row_take(&in, &row); before = in) {
+        if ((c->selected != 0 && row.ns != c->selected) || is_replaced(c, &row))
+            continue;
+        if (c->selected != 0)
+            backup_sums_add(c->selected_sums, bytes_from(before.data, before.len - in.len));
+        if (c->moment != NULL && backup_moment_replaces(c->moment, &row))
             continue;
         c->rows++;
         if (!is_final)
@@ -317,8 +370,9 @@ int backup_chain_check(struct backup_chain *c)
     bool end = false;
     int code = CLI_OK;
     /* If there are several files, their combined rows must match the checksums in the last file. A single file needs no
-     * such comparison. */
-    struct backup_sums *sums = c->count > 1 ? backup_sums_new(last_head(c)->sums_key) : NULL;
+     * such comparison, and a selected namespace has its own. */
+    struct backup_sums *sums =
+        c->count > 1 && c->selected == 0 ? backup_sums_new(last_head(c)->sums_key) : NULL;
     progress_begin(&progress, c->cli->err, backup_chain_size(c));
     while (code == CLI_OK && !end) {
         code = backup_chain_interrupted(c) ? cli_fail(c->cli, CLI_INTERRUPTED, "interrupted")
@@ -369,7 +423,7 @@ uint64_t backup_chain_size(const struct backup_chain *c)
 {
     uint64_t size = 0;
     for (int i = 0; i < c->count; i++)
-        size += c->files[i].source.size;
+        size += c->selected != 0 ? c->files[i].selection.bytes : c->files[i].source.size;
     return size;
 }
 

@@ -24,6 +24,10 @@ int backup_chain_open(struct cli *cli, char **names, int count, bool allow_incre
 int backup_chain_open_sealed(struct cli *cli, const struct value *streams,
                              struct backup_chain **ret);
 void backup_chain_close(struct backup_chain *c); /* NULL is allowed */
+/* Limits a repeatable chain to the rows of one namespace, before any row is read. Of files with an index
+ * (backup/index.h) it then reads only the blocks that have such rows, and compares the rows with the checksum in the
+ * index. Does nothing if the last file has no index. Returns like backup_chain_open(). */
+int backup_chain_select(struct backup_chain *c, uint32_t ns);
 /* Reads all files to their ends. If there are several, also compares their rows with the checksums in the last file.
  * Returns like backup_chain_open(). */
 int backup_chain_check(struct backup_chain *c);

@@ -36,7 +36,7 @@ int backup_create_sealed(struct cli *cli, const char *folder, const struct value
 /* For lua/restore/; lua/repository/native.lua describes arguments and results. Return like backup_create_sealed(). */
 struct backup_chain;
 int restore_open_backup(struct cli *cli, const struct value *files, bool for_rows,
-                        struct value *ret);
+                        struct bytes only, struct value *ret);
 int restore_write_backup(struct cli *cli, struct backup_chain *chain, const struct value *order,
                          struct value *ret);
 void restore_parse_mode(struct bytes text, uint32_t buckets, bool has_function, struct value *ret);

@@ -10,26 +10,41 @@
 #include "repository/repository.h"
 
 /* Files are read once before anything is written. Otherwise a damaged one could end the restore when "default" has some
- * rows already, and no other backup could be restored into "default". A pipe can be read only once. */
-static int open_for_rows(struct cli *cli, char **names, int count, struct backup_chain **ret)
+ * rows already, and no other backup could be restored into "default". A pipe can be read only once.
+ * `only`: the name of the one namespace whose rows are needed; empty: all are. */
+static int open_for_rows(struct cli *cli, char **names, int count, struct bytes only,
+                         struct backup_chain **ret)
 {
     int code = backup_chain_open(cli, names, count, /* allow_incremental */ false, ret);
     if (code != CLI_OK || !backup_chain_is_repeatable(*ret))
         return code;
-    code = backup_chain_check(*ret);
+    const struct backup_head *head = backup_chain_head(*ret);
+    const struct backup_namespace *found = NULL;
+    size_t matches = 0;
+    for (size_t i = 0; i < head->namespace_count; i++)
+        if (bytes_equal(head->namespaces[i].name, only)) {
+            found = &head->namespaces[i];
+            matches++;
+        }
+    if (only.len > 0 && matches == 0)
+        return CLI_OK; /* the caller refuses the name */
+    if (matches == 1)
+        code = backup_chain_select(*ret, found->id);
+    if (code == CLI_OK)
+        code = backup_chain_check(*ret);
     return code == CLI_OK ? backup_chain_rewind(*ret) : code;
 }
 
 int restore_open_backup(struct cli *cli, const struct value *files, bool for_rows,
-                        struct value *ret)
+                        struct bytes only, struct value *ret)
 {
     struct backup_chain *chain = NULL;
     char **names = must_calloc(files->count, sizeof *names), id[17];
     for (size_t i = 0; i < files->count; i++)
         names[i] = must_format("%.*s", (int)files->items[i].bytes.len,
                                (const char *)files->items[i].bytes.data);
-    int code = (for_rows ? open_for_rows : backup_chain_open_checked)(cli, names, (int)files->count,
-                                                                      &chain);
+    int code = for_rows ? open_for_rows(cli, names, (int)files->count, only, &chain)
+                        : backup_chain_open_checked(cli, names, (int)files->count, &chain);
     for (size_t i = 0; i < files->count; i++)
         free(names[i]);
     free(names);

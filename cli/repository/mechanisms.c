@@ -327,7 +327,7 @@ static struct backup_chain *chain_of(const struct call *c)
 
 static err_t open_backup(struct call *c)
 {
-    c->code = restore_open_backup(c->cli, &c->in[0], c->in[1].boolean, c->ret);
+    c->code = restore_open_backup(c->cli, &c->in[0], c->in[1].boolean, c->bytes[2], c->ret);
     return ERR_OK;
 }
 

@@ -26,6 +26,7 @@ struct sealed {
     uint64_t offset, opened_at; /* in the sealed stream: now, and when `file` was opened */
     uint64_t chunks;            /* encrypted or decrypted so far */
     unsigned restarts;
+    bool has_opened_box;
     size_t len, taken; /* plain bytes in `chunk`; those that a reader has returned */
     uint8_t key[SEALED_KEY_BYTES], chunk[CHUNK_BYTES + TAG_BYTES];
 };
@@ -71,6 +72,7 @@ void sealed_rewind(struct sealed *s)
     transfer_abort(&s->file);
     s->restarts += described(s, "recipient").len > 0 && s->offset >= s->file_bytes;
     s->offset = s->chunks = s->len = s->taken = 0;
+    s->has_opened_box = false;
     digest_begin(&s->digest);
     randombytes_buf(s->key, sizeof s->key);
 }
@@ -204,7 +206,8 @@ static err_t read_chunk(struct sealed *s, struct err *e)
 {
     uint8_t nonce[NONCE_BYTES] = { 0 };
     size_t len = u64_min(sizeof s->chunk, s->bytes - s->offset);
-    if (s->chunks == 0 && !open_box(s))
+    s->has_opened_box = s->has_opened_box || open_box(s);
+    if (!s->has_opened_box)
         return err_set(e, ERR_PERMISSION_DENIED, "it is encrypted for another key");
     if (fetch(s, len, e) != ERR_OK)
         return e->code;
@@ -226,6 +229,29 @@ err_t sealed_read(struct sealed *s, void *to, size_t len, size_t *got, struct er
     *got = u64_min(len, s->len - s->taken);
     memcpy(to, s->chunk + s->taken, *got);
     s->taken += *got;
+    return ERR_OK;
+}
+
+uint64_t sealed_size(const struct sealed *s)
+{
+    uint64_t rest = s->bytes % sizeof s->chunk;
+    return s->bytes / sizeof s->chunk * CHUNK_BYTES + (rest > TAG_BYTES ? rest - TAG_BYTES : 0);
+}
+
+err_t sealed_seek(struct sealed *s, uint64_t offset, struct err *e)
+{
+    assert(offset <= sealed_size(s));
+    uint64_t chunk =
+        (offset - (offset > 0)) / CHUNK_BYTES; /* the end of the stream has no next one */
+    if (chunk + 1 != s->chunks) {
+        if (chunk != s->chunks)
+            transfer_abort(&s->file);
+        s->chunks = chunk;
+        s->offset = chunk * sizeof s->chunk;
+        if (read_chunk(s, e) != ERR_OK)
+            return e->code;
+    }
+    s->taken = offset - chunk * CHUNK_BYTES;
     return ERR_OK;
 }
 

@@ -32,6 +32,9 @@ MUST_USE err_t sealed_finish(struct sealed *s, struct value *ret, struct err *e)
 
 /* Reads up to `len` bytes. `*got` 0: the stream has ended. */
 MUST_USE err_t sealed_read(struct sealed *s, void *to, size_t len, size_t *got, struct err *e);
+/* Sets the offset of the next sealed_read(), which is at most sealed_size(). Both count plain bytes. */
+MUST_USE err_t sealed_seek(struct sealed *s, uint64_t offset, struct err *e);
+uint64_t sealed_size(const struct sealed *s);
 /* Closes the file that is being read, and so ends its rclone. The next read continues. */
 void sealed_pause(struct sealed *s);
 /* Reads the files from the offset `from` of the description up to `bytes`, which needs no `secret`. `ret` gets their

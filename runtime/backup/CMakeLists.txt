@@ -2,5 +2,5 @@
 add_layer(backup USES base proto decode
   LINKS PkgConfig::libzstd
   FACE row.h row_sums.h file.h change.h
-  SOURCES row.c row_sums.c file.c change.c
+  SOURCES row.c row_sums.c index.c file.c change.c
   TESTS file_test.c row_sums_test.c)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <zstd.h>
 
+#include "index.h"
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/digest.h"
@@ -15,8 +16,11 @@ enum {
     HEADER_BYTES = 36, /* of a block */
     CHECKSUM_AT = 32,  /* offset of the checksum in the header */
     COMPRESSION_LEVEL = 1,
+    FRAME_HEADER_BYTES = 8, /* of a skippable frame */
+    TRAILER_BYTES = 16,
 };
 static const uint8_t magic[4] = { 'F', 'K', 'B', '1' };
+static const uint8_t index_magic[8] = { 'F', 'K', 'B', 'I', 'N', 'D', 'E', 'X' };
 enum block_kind { BLOCK_HEAD = 1, BLOCK_ROWS = 2, BLOCK_END = 3, BLOCK_SUMS = 4, BLOCK_APP };
 
 /* ---- Namespaces and their numbers of rows ---- */
@@ -93,8 +97,16 @@ static struct backup_namespace *find_namespace(struct contents *c, uint32_t id)
     return NULL;
 }
 
-/* Checks and counts the rows of a block. */
-static err_t count_rows(struct contents *c, struct bytes rows, struct err *e)
+/* Returns the digest of all bytes so far. */
+static struct digest digest_so_far(const struct contents *c)
+{
+    struct digest_state all = c->digest; /* a copy, because digest_end() changes it */
+    return digest_end(&all);
+}
+
+/* Checks and counts the rows of a block. Unless `index` is NULL, notes `block` in the entries of their namespaces. */
+static err_t count_rows(struct contents *c, struct bytes rows, struct backup_index_entry *index,
+                        struct backup_extent block, struct err *e)
 {
     struct backup_row row;
     size_t len = rows.len;
@@ -103,6 +115,8 @@ static err_t count_rows(struct contents *c, struct bytes rows, struct err *e)
         if (ns == NULL)
             return err_set(e, ERR_CORRUPTION,
                            "a row belongs to namespace %u, which is not in the backup", row.ns);
+        if (index != NULL)
+            backup_index_note(&index[ns - c->namespaces], block);
         ns->raw += row.kind == BACKUP_RAW;
         ns->versioned += row.kind == BACKUP_VERSIONED;
         ns->deleted += row.kind == BACKUP_DELETED;
@@ -186,8 +200,7 @@ static err_t check_head(const struct backup_head *head, uint64_t format, struct 
 /* Encodes the content of the END block. */
 static void put_end(struct buf *b, const struct contents *c)
 {
-    struct digest_state all = c->digest; /* a copy, because digest_end() changes it */
-    struct digest digest = digest_end(&all);
+    struct digest digest = digest_so_far(c);
     struct arena arena = { 0 };
     PbBackupFileEnd *m =
         PB(BackupFileEnd, .rows = c->rows, .digest = { sizeof digest.bytes, digest.bytes });
@@ -207,6 +220,8 @@ struct backup_writer {
     err_t (*write)(void *user, struct bytes bytes, struct err *e);
     void *user;
     struct contents contents;
+    struct digest head_digest;
+    struct backup_index_entry *index; /* an entry for each namespace */
     struct buf block;
     uint32_t number; /* of the next block */
     uint64_t bytes;  /* of the file so far */
@@ -278,6 +293,8 @@ err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct er
         rc = write_block(w, BLOCK_APP, buf_bytes(&message), e);
     }
     buf_free(&message);
+    w->head_digest = digest_so_far(&w->contents);
+    w->index = must_calloc(head->namespace_count + 1, sizeof *w->index);
     if (rc == ERR_OK)
         *ret = w;
     else
@@ -288,8 +305,29 @@ err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct er
 err_t backup_writer_compressed(struct backup_writer *w, struct bytes rows, struct buf *block,
                                struct err *e)
 {
-    err_t rc = count_rows(&w->contents, rows, e);
+    const struct backup_extent extent = { w->bytes, w->bytes + block->len, w->number };
+    err_t rc = count_rows(&w->contents, rows, w->index, extent, e);
     return rc == ERR_OK ? write_compressed(w, BLOCK_ROWS, rows.len, block, e) : rc;
+}
+
+/* Appends the frame with the index to w->block, which has the compressed content of END. */
+static void append_index(struct backup_writer *w, const struct backup_sums *sums)
+{
+    const struct backup_head *head = &w->contents.head;
+    struct buf index = { 0 };
+    for (size_t i = 0; i < head->namespace_count; i++)
+        w->index[i].sum = backup_sums_of_namespace(sums, head->namespaces[i].id);
+    backup_index_put(&index, &w->head_digest, w->index, head->namespace_count);
+    size_t len = FRAME_HEADER_BYTES + index.len + TRAILER_BYTES;
+    uint8_t *at = must_have(buf_reserve(&w->block, len));
+    w->block.len += len;
+    put_u32(&at, ZSTD_MAGIC_SKIPPABLE_START);
+    put_u32(&at, (uint32_t)(len - FRAME_HEADER_BYTES));
+    put_bytes(&at, buf_bytes(&index));
+    put_u32(&at, w->number);
+    put_u32(&at, (uint32_t)w->block.len);
+    put_bytes(&at, bytes_from(index_magic, sizeof index_magic));
+    buf_free(&index);
 }
 
 err_t backup_writer_end(struct backup_writer *w, const struct backup_sums *sums, struct err *e)
@@ -300,7 +338,9 @@ err_t backup_writer_end(struct backup_writer *w, const struct backup_sums *sums,
     buf_clear(&message);
     if (rc == ERR_OK) {
         put_end(&message, &w->contents);
-        rc = write_block(w, BLOCK_END, buf_bytes(&message), e);
+        backup_compress(buf_bytes(&message), &w->block);
+        append_index(w, sums);
+        rc = write_compressed(w, BLOCK_END, message.len, &w->block, e);
     }
     buf_free(&message);
     return rc;
@@ -321,6 +361,7 @@ void backup_writer_free(struct backup_writer *w)
     if (w == NULL)
         return;
     contents_free(&w->contents);
+    free(w->index);
     buf_free(&w->block);
     free(w);
 }
@@ -334,8 +375,13 @@ struct backup_reader {
     ZSTD_DCtx *zstd;
     struct buf block, content, sums;
     uint32_t number; /* of the next block */
-    uint64_t bytes;  /* of the file so far */
+    uint64_t bytes;  /* offset of the next block */
     bool has_head;
+    /* Of backup_reader_select(). `seek` NULL: all blocks are read. */
+    err_t (*seek)(void *user, uint64_t offset, struct err *e);
+    struct backup_index_entry selected;
+    size_t next_extent;
+    uint64_t extent_end, skipped_bytes;
 };
 
 /* Appends `len` bytes of the file to r->block. `*got`: their number, which is lower than `len` if the file ends. */
@@ -445,7 +491,8 @@ static err_t read_block(struct backup_reader *r, struct header *ret, struct err 
 /* Adds the block that was read to the digest and the totals. */
 static void finish_block(struct backup_reader *r)
 {
-    digest_add(&r->contents.digest, buf_bytes(&r->block));
+    if (r->seek == NULL)
+        digest_add(&r->contents.digest, buf_bytes(&r->block));
     r->bytes += r->block.len;
     r->number++;
 }
@@ -544,9 +591,107 @@ static err_t read_sums(struct backup_reader *r, struct header *ret, struct err *
                : err_set(e, ERR_CORRUPTION, "there are rows after their checksums");
 }
 
+/* Reads the END block that `trailer` describes, and takes the entry of `ns` from its index. */
+static err_t read_index(struct backup_reader *r, struct bytes trailer, uint64_t size, uint32_t ns,
+                        struct err *e)
+{
+    struct contents *c = &r->contents;
+    struct header h;
+    uint32_t len = load_u32(trailer.data + 4);
+    if (len > size - r->bytes)
+        return err_set(e, ERR_CORRUPTION, "the file is damaged: its last bytes are malformed");
+    r->number = load_u32(trailer.data);
+    r->bytes = size - len;
+    err_t rc = r->seek(r->user, r->bytes, e);
+    if (rc == ERR_OK)
+        rc = read_block(r, &h, e);
+    if (rc != ERR_OK)
+        return rc;
+    const uint8_t *content = r->block.data + HEADER_BYTES;
+    size_t message_len = ZSTD_findFrameCompressedSize(content, h.len);
+    const struct backup_namespace *found = find_namespace(c, ns);
+    const struct digest head = digest_so_far(c);
+    size_t count = c->head.namespace_count;
+    bool sound =
+        h.kind == BLOCK_END && r->block.len == len && !ZSTD_isError(message_len) &&
+        h.len >= message_len + FRAME_HEADER_BYTES + TRAILER_BYTES &&
+        backup_index_find(bytes_from(content + message_len + FRAME_HEADER_BYTES,
+                                     h.len - message_len - FRAME_HEADER_BYTES - TRAILER_BYTES),
+                          &head, count, found != NULL ? (size_t)(found - c->namespaces) : count,
+                          r->bytes, &r->selected);
+    return sound
+               ? ERR_OK
+               : err_set(e, ERR_CORRUPTION,
+                         "the file is damaged: its index is malformed, or does not match its head");
+}
+
+err_t backup_reader_select(struct backup_reader *r, uint32_t ns,
+                           err_t (*seek)(void *user, uint64_t offset, struct err *e), uint64_t size,
+                           struct backup_selection *ret, struct err *e)
+{
+    const uint64_t head_bytes = r->bytes;
+    size_t got = 0;
+    err_t rc = ERR_OK;
+    assert(r->seek == NULL && r->contents.rows == 0);
+    buf_clear(&r->block);
+    /* The caller needs the key of the checksums, which format 1 lacks. */
+    if (size >= head_bytes + TRAILER_BYTES && r->contents.head.sums_key.len > 0 &&
+        (rc = seek(r->user, size - TRAILER_BYTES, e)) == ERR_OK)
+        rc = read_bytes(r, TRAILER_BYTES, &got, e);
+    if (rc != ERR_OK)
+        return rc;
+    if (got < TRAILER_BYTES || memcmp(r->block.data + 8, index_magic, sizeof index_magic) != 0) {
+        *ret = (struct backup_selection){ .bytes = size };
+        return seek(r->user, head_bytes, e);
+    }
+    r->seek = seek;
+    rc = read_index(r, buf_bytes(&r->block), size, ns, e);
+    if (rc != ERR_OK)
+        return rc;
+    r->skipped_bytes = r->bytes - head_bytes;
+    *ret =
+        (struct backup_selection){ .has_index = true, .bytes = head_bytes, .sum = r->selected.sum };
+    for (size_t i = 0; i < r->selected.count; i++)
+        ret->bytes += r->selected.extents[i].end - r->selected.extents[i].offset;
+    return ERR_OK;
+}
+
+/* Returns the rows of the block that was read. */
+static err_t take_rows(struct backup_reader *r, struct bytes *rows, struct err *e)
+{
+    finish_block(r);
+    *rows = buf_bytes(&r->content);
+    return count_rows(&r->contents, *rows, /* index */ NULL, (struct backup_extent){ 0 }, e);
+}
+
+static err_t read_selected(struct backup_reader *r, struct bytes *rows, bool *end, struct err *e)
+{
+    struct header h;
+    err_t rc = ERR_OK;
+    *end = r->bytes >= r->extent_end && r->next_extent == r->selected.count;
+    if (*end)
+        return ERR_OK;
+    if (r->bytes >= r->extent_end) {
+        const struct backup_extent *next = &r->selected.extents[r->next_extent++];
+        r->skipped_bytes = next->offset - backup_reader_bytes(r);
+        r->bytes = next->offset;
+        r->number = next->number;
+        r->extent_end = next->end;
+        rc = r->seek(r->user, next->offset, e);
+    }
+    if (rc == ERR_OK)
+        rc = read_block(r, &h, e);
+    if (rc == ERR_OK && h.kind != BLOCK_ROWS)
+        rc =
+            err_set(e, ERR_CORRUPTION, "the file is damaged: its index names a block without rows");
+    return rc == ERR_OK ? take_rows(r, rows, e) : rc;
+}
+
 err_t backup_reader_rows(struct backup_reader *r, struct bytes *rows, bool *end, struct err *e)
 {
     struct header h;
+    if (r->seek != NULL)
+        return read_selected(r, rows, end, e);
     err_t rc = read_block(r, &h, e);
     /* read_sums() also reads the END block that follows SUMS, and sets `h` to its header. END without SUMS before it is
      * valid only in format 1, which has no `sums_key`. */
@@ -557,11 +702,7 @@ err_t backup_reader_rows(struct backup_reader *r, struct bytes *rows, bool *end,
     if (rc != ERR_OK)
         return rc;
     *end = h.kind == BLOCK_END;
-    if (*end)
-        return check_end(r, e);
-    finish_block(r);
-    *rows = buf_bytes(&r->content);
-    return count_rows(&r->contents, *rows, e);
+    return *end ? check_end(r, e) : take_rows(r, rows, e);
 }
 
 struct bytes backup_reader_sums(const struct backup_reader *r)
@@ -571,7 +712,7 @@ struct bytes backup_reader_sums(const struct backup_reader *r)
 
 uint64_t backup_reader_bytes(const struct backup_reader *r)
 {
-    return r->bytes;
+    return r->bytes - r->skipped_bytes;
 }
 
 void backup_reader_free(struct backup_reader *r)

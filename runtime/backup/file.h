@@ -18,7 +18,12 @@
  * HEAD and END are protobuf messages (proto/backuppb.proto); ROWS has rows (row.h). SUMS has the checksums of all
  * rows of the cluster, also of those that an incremental backup leaves out; a file of format 1 has no SUMS. END has the
  * number of rows of each namespace, and a BLAKE2b-256 of all bytes before it. A file without END is incomplete, and no
- * valid backup. */
+ * valid backup.
+ *
+ * After its message, END has the index (index.h) in a skippable frame of zstd. Releases before 0.8 neither write nor
+ * notice it, so it needs no new format. The frame ends with a trailer, by which a reader finds END from the file's end:
+ *
+ *   trailer   number of the END block u32 | its length, with the header u32 | "FKBINDEX" */
 #pragma once
 
 #include "backup/row.h"
@@ -102,13 +107,25 @@ MUST_USE err_t backup_reader_new(err_t (*read)(void *user, void *to, size_t len,
 /* Returns the head, valid until the reader is freed. The row counts of its namespaces cover only the rows read so
  * far. */
 const struct backup_head *backup_reader_head(const struct backup_reader *r);
+/* What a reader reads after backup_reader_select(). */
+struct backup_selection {
+    bool has_index;        /* if not, the reader reads the whole file, and `sum` is not set */
+    uint64_t bytes;        /* with the head */
+    struct backup_sum sum; /* of all rows that the namespace had in the cluster */
+};
+/* Lets a new reader skip the blocks that have no rows of the namespace `ns`. It then cannot check the digest of the
+ * file, so the caller must compare the rows with ret->sum. `seek` sets the offset of the next read, in a file of `size`
+ * bytes. Fails like backup_reader_rows(). */
+MUST_USE err_t backup_reader_select(struct backup_reader *r, uint32_t ns,
+                                    err_t (*seek)(void *user, uint64_t offset, struct err *e),
+                                    uint64_t size, struct backup_selection *ret, struct err *e);
 /* Reads the next block of rows, which is valid until this function is called again. After the last block, a further
  * call returns no rows: it checks that the file is whole, and sets `*end`. ERR_DATA_LOSS: the file ends too early;
  * ERR_CORRUPTION: it is damaged. After an error nothing of the file may be used. */
 MUST_USE err_t backup_reader_rows(struct backup_reader *r, struct bytes *rows, bool *end,
                                   struct err *e);
 /* Returns the stored checksums of all rows of the cluster. Call it only after backup_reader_rows() has set `*end`.
- * Empty: the backup has format 1, which has no checksums. */
+ * Empty: the backup has format 1, which has no checksums, or the reader has skipped them. */
 struct bytes backup_reader_sums(const struct backup_reader *r);
-uint64_t backup_reader_bytes(const struct backup_reader *r); /* of the file so far */
+uint64_t backup_reader_bytes(const struct backup_reader *r); /* read so far */
 void backup_reader_free(struct backup_reader *r);            /* NULL is allowed */

@@ -28,7 +28,8 @@ static err_t write_to(void *user, struct bytes bytes, struct err *e)
 
 struct source {
     struct bytes left;
-    size_t read_max; /* the most bytes that one read returns; 0: no limit */
+    size_t read_max;  /* the most bytes that one read returns; 0: no limit */
+    struct bytes all; /* only for seek_in() */
 };
 
 static err_t read_from(void *user, void *to, size_t len, size_t *got, struct err *e)
@@ -109,7 +110,7 @@ static struct buf make_file(uint64_t id, size_t ends[BLOCKS + 2])
  * error. */
 static err_t read_all(struct bytes file, size_t read_max, uint64_t *rows)
 {
-    struct source source = { file, read_max };
+    struct source source = { .left = file, .read_max = read_max };
     struct backup_reader *r = NULL;
     struct err e = { 0 };
     bool end = false;
@@ -240,7 +241,7 @@ static struct buf make_without_sums(uint64_t format, struct bytes sums_key)
 /* Reads a backup that should have neither rows nor checksums, and frees its bytes. Returns the first error. */
 static err_t read_empty(struct buf file)
 {
-    struct source source = { buf_bytes(&file), NO_LIMIT };
+    struct source source = { .left = buf_bytes(&file) };
     struct backup_reader *r = NULL;
     struct err e = { 0 };
     struct bytes rows;
@@ -278,6 +279,159 @@ TEST(backup_writer_refuses_rows_that_no_reader_accepts)
     backup_writer_free(w);
     buf_free(&file);
     buf_free(&rows);
+}
+
+/* ---- One namespace ---- */
+
+static err_t seek_in(void *user, uint64_t offset, struct err *e)
+{
+    struct source *s = user;
+    (void)e;
+    CHECK(offset <= s->all.len);
+    s->left = bytes_from(s->all.data + offset, s->all.len - offset);
+    return ERR_OK;
+}
+
+/* Writes a block with one row for each character of `blocks`, which is the id of its namespace. `ends` gets the end
+ * offsets of the head, of these blocks, and of SUMS. */
+static struct buf make_blocks(const char *blocks, size_t *ends)
+{
+    const struct backup_head head = { .id = 1,
+                                      .sums_key = BYTES("0123456789abcdef"),
+                                      .namespaces = namespaces,
+                                      .namespace_count = 2 };
+    struct buf file = { 0 }, rows = { 0 };
+    struct backup_writer *w = NULL;
+    struct backup_sums *sums = backup_sums_new(head.sums_key);
+    struct err e = { 0 };
+    CHECK_OK(backup_writer_new(write_to, &file, &head, &w, &e), e);
+    for (*ends++ = file.len; *blocks != '\0'; *ends++ = file.len, blocks++) {
+        buf_clear(&rows);
+        put_row(&rows, BACKUP_RAW, (uint32_t)(*blocks - '0'), blocks, "value", 0);
+        backup_sums_add(sums, buf_bytes(&rows));
+        CHECK_OK(write_block(w, buf_bytes(&rows), &e), e);
+    }
+    CHECK_OK(backup_writer_end(w, sums, &e), e);
+    *ends = file.len - load_u32(file.data + file.len - 12);
+    backup_sums_free(sums);
+    backup_writer_free(w);
+    buf_free(&rows);
+    return file;
+}
+
+struct selected {
+    err_t rc;
+    bool has_index, has_right_sum;
+    size_t blocks;
+};
+
+static struct selected read_namespace(const struct buf *file, uint32_t ns)
+{
+    struct source source = { .left = buf_bytes(file), .all = buf_bytes(file) };
+    struct backup_selection selection = { 0 };
+    struct backup_reader *r = NULL;
+    struct backup_sums *sums = backup_sums_new(BYTES("0123456789abcdef"));
+    struct err e = { 0 };
+    struct bytes rows;
+    struct selected s = { .rc = backup_reader_new(read_from, &source, &r, &e) };
+    if (s.rc == ERR_OK)
+        s.rc = backup_reader_select(r, ns, seek_in, file->len, &selection, &e);
+    for (bool end = false;
+         s.rc == ERR_OK && (s.rc = backup_reader_rows(r, &rows, &end, &e)) == ERR_OK && !end;
+         s.blocks++)
+        backup_sums_add(sums, rows);
+    const struct backup_sum sum = backup_sums_of_namespace(sums, ns);
+    s.has_index = selection.has_index;
+    s.has_right_sum = s.rc == ERR_OK && memcmp(&sum, &selection.sum, sizeof sum) == 0;
+    CHECK(!s.has_right_sum || backup_reader_bytes(r) == selection.bytes);
+    backup_reader_free(r);
+    backup_sums_free(sums);
+    return s;
+}
+
+static void check_selected(const char *blocks, uint32_t ns, size_t read)
+{
+    size_t ends[64];
+    struct buf file = make_blocks(blocks, ends);
+    struct selected s = read_namespace(&file, ns);
+    CHECK(s.has_index && s.has_right_sum);
+    CHECK_EQ(s.blocks, read);
+    buf_free(&file);
+}
+
+TEST(backup_file_index_skips_the_blocks_of_other_namespaces)
+{
+    check_selected("1177111171", 7, 3);
+    check_selected("1177111171", 1, 7);
+    check_selected("111", 7, 0);
+    check_selected("171", /* not in the head */ 9, 0);
+    /* the 16th extent grows over two gaps */
+    check_selected("717171717171717171717171717171717171", 7, 18 + 2);
+}
+
+TEST(backup_file_index_shows_every_changed_byte_that_is_read)
+{
+    size_t ends[5];
+    struct buf file = make_blocks("171", ends);
+    for (size_t i = 0; i < file.len; i++) {
+        bool is_read = i < ends[0] || (i >= ends[1] && i < ends[2]) || i >= ends[4];
+        file.data[i] ^= 4;
+        CHECK_EQ(read_namespace(&file, 7).rc != ERR_OK, is_read);
+        file.data[i] ^= 4;
+    }
+    buf_free(&file);
+}
+
+static void repair_crc(struct buf *file, size_t from, size_t to)
+{
+    store_u32(file->data + from + 32, 0);
+    store_u32(file->data + from + 32, crc32c(0, bytes_from(file->data + from, to - from)));
+}
+
+TEST(backup_file_index_shows_changes_that_have_a_right_crc)
+{
+    enum { INDEX_BYTES = DIGEST_SIZE + 2 * 17 + 3 * 20, OWN_BYTES = 17 + 20, TRAILER_BYTES = 16 };
+    size_t ends[5];
+    struct buf file = make_blocks("171", ends);
+    size_t in_head = (size_t)((uint8_t *)memmem(file.data, ends[0], "abcdef", 6) - file.data);
+    const struct {
+        size_t from, to; /* the bytes to change */
+        size_t block, block_end;
+    } parts[] = {
+        { in_head, in_head + 6, 0, 36 + load_u64(file.data + 24) },
+        { ends[2] - strlen("value"), ends[2], ends[1], ends[2] },
+        { file.len - TRAILER_BYTES - INDEX_BYTES,
+          file.len - TRAILER_BYTES - INDEX_BYTES + DIGEST_SIZE, ends[4], file.len },
+        { file.len - TRAILER_BYTES - OWN_BYTES, file.len - 8, ends[4], file.len },
+    };
+    for (size_t p = 0; p < sizeof parts / sizeof *parts; p++)
+        for (size_t i = parts[p].from; i < parts[p].to; i++) {
+            file.data[i] ^= 0x80;
+            repair_crc(&file, parts[p].block, parts[p].block_end);
+            struct selected s = read_namespace(&file, 7);
+            /* an extent that has grown only costs time */
+            CHECK(!s.has_right_sum || s.blocks > 1);
+            file.data[i] ^= 0x80;
+            repair_crc(&file, parts[p].block, parts[p].block_end);
+        }
+    CHECK(read_namespace(&file, 7).has_right_sum);
+    buf_free(&file);
+}
+
+TEST(backup_file_without_an_index_is_read_whole)
+{
+    size_t ends[5];
+    struct buf file = make_blocks("171", ends);
+    uint8_t *end = file.data + ends[4];
+    size_t len = ZSTD_findFrameCompressedSize(end + 36, file.len - ends[4] - 36);
+    store_u64(end + 24, len);
+    file.len = ends[4] + 36 + len;
+    repair_crc(&file, ends[4], file.len);
+    struct selected s = read_namespace(&file, 7);
+    CHECK(s.rc == ERR_OK && !s.has_index && s.blocks == 3);
+    file.len--;
+    CHECK_EQ(read_namespace(&file, 7).rc, ERR_DATA_LOSS);
+    buf_free(&file);
 }
 
 TEST_MAIN()

@@ -19,6 +19,11 @@ enum {
     BACKUP_SUMS_KEY_BYTES = 16, /* bytes of the key for the hashes */
 };
 
+/* The sum of 128-bit hashes. The two halves are added separately. */
+struct backup_sum {
+    uint64_t parts[2];
+};
+
 struct backup_sums;
 /* Returns empty sums: no row has been added yet. Aborts if out of memory (16 MiB). `key` is the key for the hashes:
  * BACKUP_SUMS_KEY_BYTES random bytes, the same in all backups that are compared. */
@@ -26,6 +31,8 @@ struct backup_sums *backup_sums_new(struct bytes key);
 void backup_sums_free(struct backup_sums *s); /* NULL is allowed */
 /* Adds encoded rows. Several threads may do that at the same time. */
 void backup_sums_add(struct backup_sums *s, struct bytes rows);
+/* Returns the sum of all rows of a namespace. It is kept for 2,048 namespaces, more than a backup has. */
+struct backup_sum backup_sums_of_namespace(const struct backup_sums *s, uint32_t ns);
 /* Appends the sums in the form that a backup stores. To save space, the BACKUP_GROUPS_MAX groups of `s` are merged
  * until each has about 4 to 8 rows, or BACKUP_GROUPS_MIN groups are left. With more than about 4 million rows, no
  * groups are merged. */

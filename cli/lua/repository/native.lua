@@ -31,7 +31,7 @@ local cli = require 'cli'
 ---@field check_rows fun(chain: table[])
 ---@field create fun(folder: string, order: table): table  backup_create_sealed()
 ---@field read_head fun(chain: table[]): repository.Head
----@field open_backup fun(files: string[], for_rows: boolean): restore.Backup  checks them, or the repository; the caller closes it
+---@field open_backup fun(files: string[], for_rows: boolean, namespace: string): restore.Backup  checks them; '': all namespaces
 ---@field write_backup fun(chain: any, order: table): restore.Written  the order is made in restore/steps.lua
 ---@field close_backup fun(chain: any)
 ---@field parse_mode fun(text: string, buckets: integer, has_function: boolean): restore.Mode  with these buckets, unless 0

@@ -141,6 +141,6 @@ return function(given)
     if given[name] then return require 'repository.standby'(given) end
   end
   check_options(given)
-  local backup = native.open_backup(given.with, not (given.scripts or given.policy or given.users))
+  local backup = native.open_backup(given.with, not (given.scripts or given.policy or given.users), given.namespace or '')
   cli.finally(function() native.close_backup(backup.chain) end, restore, given, backup)
 end
