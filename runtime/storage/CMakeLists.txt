@@ -24,7 +24,7 @@ add_layer(storage_testing USES base model eventual txn backup env fields proto r
 target_include_directories(layer_storage_testing INTERFACE $<TARGET_PROPERTY:layer_storage_testing,FACES>)
 
 # The tests that both engines must pass. Only test programs link them.
-add_library(storage_contract STATIC testing/engine_contract.c)
+add_library(storage_contract STATIC testing/engine_contract.c testing/engine_contract_absent.c)
 foreach(below storage base env mvcc)
   get_target_property(face layer_${below} FACES)
   target_include_directories(storage_contract PRIVATE ${face})

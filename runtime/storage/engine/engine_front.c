@@ -431,8 +431,9 @@ err_t engine_front_get(struct engine *engine, enum engine_family family, struct 
     if (rc == ERR_OK && ret->len > len_before)
         row_cache_add(front->rows, &lookup,
                       bytes_from(ret->data + len_before, ret->len - len_before));
-    /* A call reads a new key before it writes it, and apply does so again. Plain reads try the memory first. */
-    if (rc == ERR_NOT_FOUND && family == ENGINE_CAS && !cached_only)
+    /* Clients, whose gets try the memory first, ask for the same absent keys again. And a call reads a new key before
+     * it writes it, as apply does afterwards. A get from memory that is not certain gives ERR_UNAVAILABLE. */
+    if (rc == ERR_NOT_FOUND && (cached_only || family == ENGINE_CAS))
         row_cache_add(front->rows, &lookup, BYTES(""));
     return rc;
 }

@@ -7,6 +7,7 @@
 #include "base/map.h"
 #include "base/must.h"
 #include "base/prefetch.h"
+#include "base/u64.h"
 
 enum {
     WAYS = 8,             /* the slots in which a row may be */
@@ -41,8 +42,9 @@ struct row_cache {
     size_t slot_count, hand;
     uint64_t bytes_max, row_max, misses;
     _Atomic uint64_t bytes;
-    uint32_t era;        /* rows of an earlier one are invalid */
-    uint64_t generation; /* 1 + the number of ended writes */
+    uint64_t absent_bytes, absent_misses; /* the first by absent_cost() */
+    uint32_t era;                         /* rows of an earlier one are invalid */
+    uint64_t generation;                  /* 1 + the number of ended writes */
     /* By hash: the generation from which no write, not even a running one, changes these rows. */
     uint64_t settled[STRIPES];
 };
@@ -94,6 +96,12 @@ static size_t cost(size_t len)
     return sizeof(struct row) + len + len / 8;
 }
 
+/* Absent rows may cost a quarter of the cache. So they also take at most half of its slots. */
+static size_t absent_cost(const struct row *row)
+{
+    return row->value_len == 0 ? u64_max(cost(row->key_len), BYTES_PER_SLOT / 2) : 0;
+}
+
 static struct slot *set_of(const struct row_cache *cache, uint64_t hash)
 {
     return &cache->slots[hash % (cache->slot_count / WAYS) * WAYS];
@@ -125,6 +133,7 @@ static void drop(struct row_cache *cache, struct slot *s)
     if (s == NULL || s->row == NULL)
         return;
     cache->bytes -= cost((size_t)s->row->key_len + s->row->value_len);
+    cache->absent_bytes -= absent_cost(s->row);
     free(s->row);
     s->row = NULL;
 }
@@ -155,6 +164,20 @@ static bool make_room(struct row_cache *cache, uint64_t hash)
               set_is_full ? &set_of(cache, hash)[cache->hand % WAYS] : &cache->slots[cache->hand]);
     }
     return has_room(cache, hash);
+}
+
+/* Returns true if one more absent row may be added. At their limit, a sample of the misses replaces others of its set.
+ * The misses of a full cache are a sample already. */
+static bool admit_absent(struct row_cache *cache, uint64_t hash)
+{
+    uint64_t max = cache->bytes_max / 4;
+    bool is_sample = cache->absent_bytes >= max &&
+                     (!has_room(cache, hash) || ++cache->absent_misses % SAMPLE == 0);
+    struct slot *set = set_of(cache, hash);
+    for (struct slot *s = set; is_sample && s < set + WAYS && cache->absent_bytes >= max; s++)
+        if (s->row != NULL && s->row->value_len == 0)
+            evict(cache, s);
+    return cache->absent_bytes < max;
 }
 
 bool row_cache_find(struct row_cache *cache, struct row_cache_lookup *lookup, struct buf *ret)
@@ -190,6 +213,7 @@ static struct row *insert(struct row_cache *cache, uint64_t hash, struct bytes k
     put_bytes(&at, value);
     *free_slot(cache, hash) = (struct slot){ hash, row };
     cache->bytes += cost(key.len + value.len);
+    cache->absent_bytes += absent_cost(row);
     return row;
 }
 
@@ -200,7 +224,8 @@ void row_cache_add(struct row_cache *cache, const struct row_cache_lookup *looku
         return;
     env_lock_enter(cache->lock);
     if (lookup->ticket >= cache->settled[lookup->hash % STRIPES] &&
-        slot_with(cache, lookup->hash) == NULL && make_room(cache, lookup->hash))
+        slot_with(cache, lookup->hash) == NULL &&
+        (value.len > 0 || admit_absent(cache, lookup->hash)) && make_room(cache, lookup->hash))
         insert(cache, lookup->hash, lookup->key, value);
     env_lock_leave(cache->lock);
 }

@@ -5,7 +5,9 @@
  *
  * So the cache never returns an outdated value. When it is full, it takes only a sample of the missed rows:
  * popular rows soon get in, and reads of all others cost little. RocksDB's own row cache takes every row, which makes
- * such reads a fifth slower. */
+ * such reads a fifth slower.
+ *
+ * The cache also remembers that a row is absent. There is no end of such keys, so they get at most a quarter of it. */
 #pragma once
 
 #include "storage/engine.h"

@@ -167,6 +167,26 @@ TEST(absent_row_is_remembered_until_it_is_written)
     row_cache_free(cache);
 }
 
+TEST(absent_rows_leave_room_for_others)
+{
+    enum { ROWS = 200, POPULAR = 20 };
+    struct row_cache *cache = cache_new();
+    uint32_t rare = ROWS + POPULAR, hits = 0;
+    while (rare < 20000)
+        CHECK(!get(cache, rare++, 0));
+    for (unsigned i = 0; i < 2 * ROWS; i++)
+        hits += get(cache, i % ROWS, 100);
+    CHECK(hits > ROWS * 85 / 100); /* a few sets are full */
+    hits = 0;
+    for (unsigned i = 0; i < 1000 * POPULAR; i++) {
+        hits += get(cache, ROWS + i % POPULAR, 0);
+        for (unsigned n = 0; n < i % 7; n++)
+            CHECK(!get(cache, rare++, 0));
+    }
+    CHECK(hits > 1000 * POPULAR * 90 / 100);
+    row_cache_free(cache);
+}
+
 TEST(large_row_is_not_cached)
 {
     struct row_cache *cache = cache_new();

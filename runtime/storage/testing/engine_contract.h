@@ -27,6 +27,7 @@ struct engine_subject {
     X(get_durable_returns_flushed_values)                                                          \
     X(get_returns_exact_bytes)                                                                     \
     X(cached_get_is_right_or_unavailable)                                                          \
+    X(absent_row_ends_with_any_change)                                                             \
     X(scan_bounds)                                                                                 \
     X(scan_is_consistent)                                                                          \
     X(iterator_moves_to_other_ranges)                                                              \
