@@ -1,5 +1,5 @@
 -- What must hold for each input of records.c.
-local native, pass_on, input = ...
+local native, input = ...
 
 local PART, CHANGE = '4444sS', '1s'
 local COUNT, WEIGHT, ID, LOAD, FENCE, CHANGES = 1, 2, 3, 4, 5, 6
@@ -31,8 +31,9 @@ end
 
 local function check_node(node, text)
   local parts, changes = records_of(PART, node), records_of(CHANGE, text)
-  local ok, result, fewest, heaviest, fullest = pcall(pass_on, node, text)
+  local ok, result, fewest, heaviest, fullest = pcall(native.pass_on, node, text)
   assert(ok == (parts ~= nil and #parts > 0 and changes ~= nil))
+  assert(pcall(native.find_part, node, text, #text) == ok and pcall(native.find_part, node, text, text) == ok)
   if not ok then return end
   for i = 2, #parts do
     if parts[i][FENCE] <= parts[i - 1][FENCE] then return assert(#records_of(PART, result) == #parts) end
@@ -44,6 +45,15 @@ local function check_node(node, text)
     count, weight, load = math.min(count, part[COUNT]), math.max(weight, part[WEIGHT]), math.max(load, part[LOAD])
   end
   assert(result == expected and fewest == count and heaviest == weight and fullest == load)
+  local before = 0
+  for i, part in ipairs(parts) do
+    for _, target in ipairs { part[FENCE], part[COUNT] > 0 and before + part[COUNT] - 1 or nil } do
+      local passed, rows, id, waiting, fence, following = native.find_part(node, text, target)
+      assert(passed == before and rows == part[COUNT] and id == part[ID] and waiting == part[CHANGES])
+      assert(fence == part[FENCE] and following == (parts[i + 1] or {})[FENCE])
+    end
+    before = before + part[COUNT]
+  end
 end
 
 local function check_scores(a, b)

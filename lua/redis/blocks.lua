@@ -12,13 +12,12 @@
 -- 3. A block of any size gives right answers. So cutting can stop at any time, and a set without a tree is one block.
 -- 4. A row *weighs* 1, and 1 more for each KiB. Blocks are cut by weight, so large members make short blocks.
 -- 5. A part ends with its last row. Parts are never merged: the height follows the largest size that the set has had.
--- luacheck: read globals bit
 local native = require 'redis.native'
 local rows = require 'redis.rows'
 
 local byte, concat, sub = string.byte, table.concat, string.sub
 local ceil, floor, max, min = math.ceil, math.floor, math.max, math.min
-local pack_record, unpack_record, rshift = native.pack, native.unpack, bit.rshift
+local pack_record, unpack_record = native.pack, native.unpack
 
 local blocks = {}
 
@@ -36,12 +35,12 @@ local CHOICES = 8 -- of places for a fence; the shortest one wins
 ---@field id integer of a node; 0: it is a block
 ---@field changes? string that wait for its node
 ---@field load integer of them
----@field node? redis.Part[] once it is open
 
 ---@class redis.Tree
 ---@field tx flotilla.Tx
 ---@field zset redis.Zset
----@field root redis.Part[]
+---@field root string a node, as in its row
+---@field changes string that wait for the root
 ---@field last_id integer
 ---@field width integer no fence that tells two parts apart is longer
 ---@field block_max integer the weight of a block, beyond which it is cut
@@ -90,28 +89,23 @@ local function decode(text)
   return node
 end
 
+---@param tree redis.Tree
+---@param id integer
+---@return string node
+local function read_node(tree, id) return (assert(tree.tx:get(tree.zset.prefix .. 't' .. id))) end
+
 --- Reads the row of a node, and passes on the changes that have waited for it.
 ---@param tree redis.Tree
 ---@param part redis.Part
 ---@return string, integer, integer, integer # as native.pass_on()
-local function read_node(tree, part)
-  return native.pass_on(assert(tree.tx:get(tree.zset.prefix .. 't' .. part.id)), part.changes or '')
-end
-
----@param tree redis.Tree
----@param part redis.Part
----@return redis.Part[] node
-local function open(tree, part)
-  part.node = part.node or decode((read_node(tree, part)))
-  return part.node
-end
+local function open(tree, part) return native.pass_on(read_node(tree, part.id), part.changes or '') end
 
 --- Returns a tree that has all rows of a set in one block.
 ---@param tx flotilla.Tx
 ---@param zset redis.Zset
 ---@return redis.Tree
 function blocks.new(tx, zset)
-  return { tx = tx, zset = zset, root = { { fence = '', count = zset.count, weight = UNKNOWN, id = 0, load = 0 } }, last_id = 0,
+  return { tx = tx, zset = zset, root = pack_record(PART, zset.count, UNKNOWN, 0, 0, '', ''), changes = '', last_id = 0,
     width = 1, block_max = select(3, native.limits()), allowance = 0,
     put = function(name, text) tx:put(zset.prefix .. name, text) end }
 end
@@ -125,14 +119,116 @@ function blocks.find(tx, zset, changes)
   local text = tx:get(zset.prefix .. 't')
   if not text then return nil end
   local tree, last_id, width, taken, at = blocks.new(tx, zset), text:match '^(%d+) (%d+) (%d+) ()'
-  tree.root = decode((native.pass_on(sub(text, at), sub(changes, taken + 1))))
+  tree.root, tree.changes = sub(text, at), sub(changes, taken + 1)
   tree.last_id, tree.width = assert(tonumber(last_id)), assert(tonumber(width))
   return tree
 end
 
 -- Reading -------------------------------------------------------------------------------------------------------------
 
---- Returns the rows from the beginning of a block on. A scan stays between the ends of the set: see ranking.lua.
+---@class redis.Block
+---@field before integer rows in earlier blocks
+---@field count integer of its rows
+---@field from string no place of it is below this one
+---@field to string its places are below this one, and those of later blocks are not
+
+--- Finds the block to which a place belongs, or that has the row with so many below it. Its bounds stay between the
+--- ends of the set: see ranking.lua.
+---@param tree redis.Tree
+---@param target string|integer
+---@return redis.Block
+local function find_block(tree, target)
+  local node, waiting, before, first, to = tree.root, tree.changes, 0, tree.zset.first, tree.zset.last .. '\0'
+  local is_place = type(target) == 'string'
+  while true do
+    local passed, count, id, changes, fence, following = native.find_part(node, waiting, is_place and target or target - before)
+    before, to = before + passed, following and following < to and following or to
+    if id == 0 then return { before = before, count = count, from = fence > first and fence or first, to = to } end
+    node, waiting = read_node(tree, id), changes
+  end
+end
+
+--- Like rows.pass(), between two places.
+---@param tree redis.Tree
+---@param from string
+---@param to string
+---@param limit integer
+---@param reverse? boolean
+---@return integer count
+---@return string? key
+local function pass(tree, from, to, limit, reverse)
+  local base = tree.zset.prefix .. 's'
+  return rows.pass(tree.tx, { from = base .. from, to = base .. to, reverse = reverse }, limit)
+end
+
+--- Returns three bytes of a text as a number.
+---@param text string
+---@param at integer
+---@return integer
+local function number_at(text, at)
+  local high, middle, low = byte(text, at, at + 2)
+  return ((high or 0) * 256 + (middle or 0)) * 256 + (low or 0)
+end
+
+--- Returns how many rows are below a place of a block. It counts the side that is shorter if the places are evenly spread.
+---@param tree redis.Tree
+---@param block redis.Block
+---@param place string
+---@return integer
+local function below_in(tree, block, place)
+  local from, to, at = block.from, block.to, 1
+  if place <= from then return block.before end
+  if place >= to then return block.before + block.count end
+  while byte(from, at) == byte(to, at) do at = at + 1 end
+  if 2 * number_at(place, at) <= number_at(from, at) + number_at(to, at) then return block.before + pass(tree, from, place, block.count) end
+  return block.before + block.count - pass(tree, place, to, block.count)
+end
+
+--- Returns how many rows are below a place, which need not have one.
+---@param tree redis.Tree
+---@param place string
+---@return integer
+function blocks.below(tree, place)
+  if place <= tree.zset.first then return 0 end
+  if place > tree.zset.last then return tree.zset.count end
+  return below_in(tree, find_block(tree, place), place)
+end
+
+--- Returns how many rows are below the place `to`, but not below `from`.
+---@param tree redis.Tree
+---@param from string
+---@param to string
+---@return integer
+function blocks.between(tree, from, to)
+  if from >= to then return 0 end
+  local block = find_block(tree, from)
+  if to <= block.to then return (pass(tree, from > block.from and from or block.from, to, block.count)) end
+  return blocks.below(tree, to) - below_in(tree, block, from)
+end
+
+--- Returns the place of the row that has so many below it.
+---@param tree redis.Tree
+---@param below integer less than the set's count
+---@param ahead? integer rows above it that the caller reads next; negative: below it. Then one scan may do for both
+---@return string
+function blocks.place(tree, below, ahead)
+  local block, zset = find_block(tree, below), tree.zset
+  local upwards, downwards = below - block.before + 1, block.before + block.count - below
+  local reverse, count = downwards < upwards, min(upwards, downwards)
+  if ahead and (ahead < 0) == reverse then
+    pass(tree, reverse and zset.first or block.from, reverse and block.to or zset.last .. '\0', count + math.abs(ahead), reverse)
+  end
+  local _, row = pass(tree, block.from, block.to, count, reverse)
+  return sub(assert(row), #zset.prefix + 2)
+end
+
+---@param tree redis.Tree
+---@return integer weight of its heaviest block
+function blocks.heaviest(tree) return (select(3, native.pass_on(tree.root, tree.changes))) end
+
+-- Writing -------------------------------------------------------------------------------------------------------------
+
+--- Returns the rows from the beginning of a block on.
 ---@param tree redis.Tree
 ---@param block redis.Part
 ---@return flotilla.TxRange
@@ -143,63 +239,12 @@ local function rows_from(tree, block)
 end
 
 ---@param node redis.Part[]
----@param place string
----@return integer index of the part to which it belongs
-local function locate(node, place)
-  local low, high = 1, #node
-  while low < high do
-    local middle = rshift(low + high + 1, 1)
-    if place < node[middle].fence then high = middle - 1 else low = middle end
-  end
-  return low
-end
-
---- Returns how many rows are below a place, which need not have one.
----@param tree redis.Tree
----@param place string
----@return integer
-function blocks.below(tree, place)
-  if place <= tree.zset.first then return 0 end
-  if place > tree.zset.last then return tree.zset.count end
-  local node, count = tree.root, 0
-  while true do
-    local index = locate(node, place)
-    for i = 1, index - 1 do count = count + node[i].count end
-    local part = node[index]
-    if part.id == 0 then
-      local range = rows_from(tree, part)
-      range.to = tree.zset.prefix .. 's' .. place
-      for page in rows.pages(tree.tx, range, range.from < range.to and part.count or 0) do count = count + #page end
-      return count
-    end
-    node = open(tree, part)
-  end
-end
-
---- Returns the place of the row that has so many below it.
----@param tree redis.Tree
----@param below integer less than the set's count
----@return string
-function blocks.place(tree, below)
-  local node, index = tree.root, 1
-  while below >= node[index].count or node[index].id ~= 0 do
-    local part = node[index]
-    if below >= part.count then below, index = below - part.count, index + 1 else node, index = open(tree, part), 1 end
-  end
-  local row
-  for page in rows.pages(tree.tx, rows_from(tree, node[index]), below + 1) do row = page[#page].key end
-  return sub(row, #tree.zset.prefix + 2)
-end
-
----@param node redis.Part[]
 ---@return integer weight of the heaviest block under it
-function blocks.heaviest(node)
+local function weight_of(node)
   local weight = 0
   for i = 1, #node do weight = node[i].weight > weight and node[i].weight or weight end
   return weight
 end
-
--- Writing -------------------------------------------------------------------------------------------------------------
 
 --- Returns the shortest text that is above one place, and not above the next one.
 ---@param place string
@@ -273,7 +318,7 @@ local function write_nodes(tree, parts, list, old)
   for number = 1, nodes do
     local node, count = { unpack(list, floor(#list * (number - 1) / nodes) + 1, floor(#list * number / nodes)) }, 0
     for i = 1, #node do count = count + node[i].count end
-    local part = { fence = node[1].fence, count = count, weight = blocks.heaviest(node), id = tree.last_id + 1, load = 0 }
+    local part = { fence = node[1].fence, count = count, weight = weight_of(node), id = tree.last_id + 1, load = 0 }
     if old and number == 1 then part.fence, part.id = old.fence, old.id else tree.last_id = part.id end
     tree.put('t' .. part.id, encode(node))
     parts[#parts + 1] = part
@@ -301,7 +346,7 @@ local function settle(tree, node)
     if is_settled(tree, part.count, part.weight, part.load) then
       parts[#parts + 1] = part
     elseif part.id ~= 0 then
-      local text, fewest, heaviest, fullest = read_node(tree, part)
+      local text, fewest, heaviest, fullest = open(tree, part)
       if is_settled(tree, fewest, heaviest, fullest) then -- so are all its parts
         tree.put('t' .. part.id, text)
         parts[#parts + 1] = { fence = part.fence, count = part.count, weight = heaviest, id = part.id, load = 0 }
@@ -323,16 +368,16 @@ end
 ---@return boolean is_cut no block is too heavy
 function blocks.save(tree, taken, allowance)
   tree.allowance = allowance
-  local root = settle(tree, tree.root)
+  local root = settle(tree, decode((native.pass_on(tree.root, tree.changes))))
   while #root == 1 and root[1].id ~= 0 do
-    local node = open(tree, root[1])
+    local node = decode((open(tree, root[1])))
     tree.tx:delete(tree.zset.prefix .. 't' .. root[1].id)
     root = settle(tree, node)
   end
   while #root > node_max(tree) do root = write_nodes(tree, {}, root) end
-  tree.root = root
-  tree.put('t', tree.last_id .. ' ' .. tree.width .. ' ' .. taken .. ' ' .. encode(root))
-  return blocks.heaviest(root) <= tree.block_max
+  tree.root, tree.changes = encode(root), ''
+  tree.put('t', tree.last_id .. ' ' .. tree.width .. ' ' .. taken .. ' ' .. tree.root)
+  return weight_of(root) <= tree.block_max
 end
 
 --- Cuts the block of a new tree without reading any rows.
@@ -340,13 +385,13 @@ end
 ---@param places string[] all of the set, in their order
 ---@param weights table<string, integer> by place; nil: 1
 function blocks.fill(tree, places, weights)
-  local first, fence = 1, ''
-  tree.root = {}
+  local root, first, fence = {}, 1, ''
   while places[first] do
     local block, next_fence = take_block(tree, fence, places, first, weights)
-    tree.root[#tree.root + 1], tree.width = block, max(tree.width, #fence)
+    root[#root + 1], tree.width = block, max(tree.width, #fence)
     first, fence = first + block.count, next_fence
   end
+  tree.root, tree.changes = encode(root), ''
 end
 
 return blocks

@@ -79,7 +79,7 @@ local function set_timer(call, head) call.tx:schedule(head.prefix .. 't', 0, '.r
 
 ---@param tree redis.Tree
 ---@return boolean
-local function is_usable(tree) return tree.zset.width ~= 0 or blocks.heaviest(tree.root) <= 4 * many(tree.block_max) end
+local function is_usable(tree) return tree.zset.width ~= 0 or blocks.heaviest(tree) <= 4 * many(tree.block_max) end
 
 --- Cuts some blocks of a rough or old set, and writes no head.
 ---@param call redis.Call

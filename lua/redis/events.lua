@@ -105,14 +105,6 @@ local function observe(call)
   return observer.changes
 end
 
---- Returns the call's `tx` for a function in C, which takes no observer.
----@param call redis.Call
----@return flotilla.Tx
-function events.bare_tx(call)
-  local observer = call.tx --[[@as redis.Observer]]
-  return type(observer) == 'table' and observer.tx or call.tx
-end
-
 -- ---- Rules ----
 
 local CLASSES = { string = '$', list = 'l', set = 's', hash = 'h', zset = 'z', stream = 't' }

@@ -76,12 +76,14 @@ function glob.compile(pattern)
   local first, last, last_length, middle = '^' .. concat(parts[1]), '^' .. concat(parts[#parts]), #parts[#parts], {}
   for i = 2, #parts - 1 do middle[i - 1] = concat(parts[i]) end
   return function(text)
-    local _, matched = find(text, first)
+    local matched, _ = 0, nil
+    if first ~= '^' then _, matched = find(text, first) end
     if #parts == 1 then return matched == #text end
     for i = 1, #middle do
       if matched then _, matched = find(text, middle[i], matched + 1) end
     end
-    return matched ~= nil and matched <= #text - last_length and find(text, last, #text - last_length + 1) ~= nil
+    if not matched or matched > #text - last_length then return false end
+    return last_length == 0 or find(text, last, #text - last_length + 1) ~= nil
   end, prefix
 end
 

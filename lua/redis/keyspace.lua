@@ -7,6 +7,7 @@ local commands = require 'redis.commands'
 local cursors = require 'redis.cursors'
 local glob = require 'redis.glob'
 local heads = require 'redis.heads'
+local native = require 'redis.native'
 local parse = require 'redis.parse'
 local resp = require 'redis.resp'
 local rights = require 'redis.rights'
@@ -20,7 +21,6 @@ local SCAN_STEP, READ_STEP, DELETE_STEP = 10000, 5000, 1000 -- rows
 local STEP_BYTES = 400 * 1024 -- FLUSHDB may write two keys for each row
 local CARRIED_BYTES = 512 * 1024 -- for so much that KEYS brings along from call to call, each takes one more step
 local FIRST_PAGE = 16 -- rows
-local FEW = 32 -- elements: to read past so many is cheaper than another round trip
 local PAGES = 32 -- of a step, since each may take a round trip
 local NEAR_PAGE_COST = 10 -- rows: SCAN reads more pages in the region of its call
 local CURSORS = '\0\1cursor:'
@@ -43,27 +43,28 @@ local function readable(call, prefix)
   return starts
 end
 
---- Visits the keys of a page.
+---@alias redis.Detail 'count'|'key'|'head' what a command needs of each key. Each costs more than the one before
+
+---@class redis.Visitor
+---@field detail redis.Detail
+---@field visit? fun(key: string, head: redis.Head) is called for each key, unless they are only counted
+---@field count? integer gets the number of keys added
+
+--- Visits the keys of a page. C has judged most of its heads, but only heads.decode() can tell whether the others exist.
 ---@param call redis.Call
----@param page flotilla.TxRow[]
----@param visit fun(key: string, head: redis.Head)
----@return integer keys
----@return integer useful rows: all but the elements of large collections
----@return integer bytes
-local function visit_page(call, page, visit)
-  local keys, useful, bytes, is_small = 0, 0, 0, false
-  local behind = '' -- the rows of the last key
-  for _, row in ipairs(page) do
-    local key, head
-    if row.key >= behind then
-      key, behind = heads.key_of(row.key)
-      head = key and heads.decode(call, row.key, row.value)
-      is_small = head ~= nil and (head.count or 0) <= FEW
+---@param page redis.HeadPage
+---@param visitor redis.Visitor
+local function visit_page(call, page, visitor)
+  local visit, count = visitor.visit, page.heads
+  for i = 1, #page do
+    local key, head = page[i], nil
+    if type(key) == 'table' then
+      head = heads.decode(call, key[1], key[2])
+      key, count = head and heads.key_of(key[1]), head and count or count - 1
     end
-    if key and head then visit(key, head) end
-    keys, useful, bytes = keys + (key and 1 or 0), useful + ((key or is_small) and 1 or 0), bytes + #row.key + #row.value
+    if key and visit then visit(key --[[@as string]], head --[[@as redis.Head]]) end
   end
-  return keys, useful, bytes
+  visitor.count = (visitor.count or 0) + count
 end
 
 --- Visits the keys of one step. A page that ends among the elements of a key goes on behind that key, so the pages are
@@ -72,10 +73,10 @@ end
 ---@param prefix string of the keys
 ---@param from string a row; empty at the beginning
 ---@param budget integer about so many rows are read
----@param visit fun(key: string, head: redis.Head)
+---@param visitor redis.Visitor
 ---@param count? integer of SCAN: so many keys are enough
 ---@return string? from for the next step; nil: there is none
-local function step(call, prefix, from, budget, visit, count)
+local function step(call, prefix, from, budget, visitor, count)
   local limit, page_cost = FIRST_PAGE, math.ceil(budget / PAGES)
   local keys_left, bytes_left = count or math.huge, STEP_BYTES
   for _, start in ipairs(readable(call, prefix)) do
@@ -83,14 +84,15 @@ local function step(call, prefix, from, budget, visit, count)
     local is_last = from:sub(1, #start) ~= start
     while not is_last do
       if budget <= 0 or keys_left <= 0 or bytes_left <= 0 then return from end
-      local page
-      page, is_last = rows.page(call.tx, { prefix = start, from = from }, math.min(limit, budget), bytes_left)
-      local keys, useful, bytes = visit_page(call, page, visit)
-      if page[1] then from = select(2, heads.key_of(page[#page].key)) end
-      local is_near = call.tx:is_near(from)
-      if is_near or call.is_atomic then useful = keys end -- there rows count for more than round trips
-      budget = budget - math.max(#page, count and is_near and NEAR_PAGE_COST or page_cost)
-      keys_left, bytes_left = keys_left - keys, bytes_left - bytes
+      local range = { prefix = start, from = from, limit = math.min(limit, budget), bytes = bytes_left }
+      local page, last, is_cut = native.scan_heads(rows.bare_tx(call.tx), range, visitor.detail)
+      visit_page(call, page, visitor)
+      is_last = page.rows < range.limit and not is_cut
+      if page.rows > 0 then from = select(2, heads.key_of(last)) end
+      local keys, is_near = page.heads, call.tx:is_near(from)
+      local useful = (is_near or call.is_atomic) and keys or keys + page.elements -- there rows count for more than round trips
+      budget = budget - math.max(page.rows, count and is_near and NEAR_PAGE_COST or page_cost)
+      keys_left, bytes_left = keys_left - keys, bytes_left - page.bytes
       limit = math.min(4 * useful + 4, keys_left * math.ceil((useful + 1) / (keys + 1)))
     end
   end
@@ -101,13 +103,13 @@ end
 ---@param call redis.Call
 ---@param prefix string
 ---@param budget integer
----@param visit fun(key: string, head: redis.Head)
+---@param visitor redis.Visitor
 ---@param more_steps? number
 ---@return string? from
-local function walk(call, prefix, budget, visit, more_steps)
-  local from = step(call, prefix, call.resumed and call.resumed[1] or '', budget, visit)
+local function walk(call, prefix, budget, visitor, more_steps)
+  local from = step(call, prefix, call.resumed and call.resumed[1] or '', budget, visitor)
   local left = call.is_atomic and math.huge or more_steps or 0
-  while from and left >= 1 do from, left = step(call, prefix, from, budget, visit), left - 1 end
+  while from and left >= 1 do from, left = step(call, prefix, from, budget, visitor), left - 1 end
   return from
 end
 
@@ -115,33 +117,37 @@ command('scan', { arity = -2, flags = 'readonly', keys = NO_KEYS, has_cursor = t
   cursors.check(args[2], call.cannot_write)
   local scan, found = cursors.options(args, 3), {}
   local budget = call.is_procedure and scan.count or SCAN_STEP
-  local from = step(call, scan.prefix, cursors.position(call, CURSORS, args[2]), budget, function(key, head)
-    if (scan.type or head.type) == head.type and scan.matches(key) then found[#found + 1] = key end
-  end, scan.count)
+  local function visit(key, head)
+    if (not scan.type or scan.type == head.type) and scan.matches(key) then found[#found + 1] = key end
+  end
+  local visitor = { detail = scan.type and 'head' or 'key', visit = visit }
+  local from = step(call, scan.prefix, cursors.position(call, CURSORS, args[2]), budget, visitor, scan.count)
   return cursors.reply(call, CURSORS, from, found)
 end)
 
 command('keys', { arity = 2, flags = 'readonly', keys = NO_KEYS }, function(call, args)
   local matches, prefix = glob.compile(args[2])
-  local earlier = call.resumed or { '', '0', '' }
-  local count, found = tonumber(earlier[2]), { earlier[3] }
-  local from = walk(call, prefix, READ_STEP, function(key)
-    if matches(key) then count, found[#found + 1] = count + 1, resp.write(resp.bulk(key)) end
-  end, #earlier[3] / CARRIED_BYTES)
-  if from then return commands.resume(args, from, tostring(count), table.concat(found)) end
-  return resp.written('*' .. count .. '\r\n' .. table.concat(found))
+  local earlier, found = call.resumed or { '', '0', '' }, {}
+  local function visit(key)
+    if matches(key) then found[#found + 1] = key end
+  end
+  local from = walk(call, prefix, READ_STEP, { detail = 'key', visit = visit }, #earlier[3] / CARRIED_BYTES)
+  local count, written = tonumber(earlier[2]) + #found, resp.write(resp.bulks(found)):sub(#('*%d\r\n'):format(#found) + 1)
+  if from then return commands.resume(args, from, tostring(count), earlier[3] .. written) end
+  return resp.written('*' .. count .. '\r\n' .. earlier[3] .. written)
 end)
 
+-- The front end takes the further steps itself where it can, and knows what is resumed: runtime/node/redis/dbsize.c.
 server_command('dbsize', { arity = 1, flags = 'readonly', keys = NO_KEYS }, function(call, args)
-  local count = call.resumed and tonumber(call.resumed[2]) or 0
-  local from = walk(call, '', READ_STEP, function() count = count + 1 end)
-  if from then return commands.resume(args, from, tostring(count)) end
-  return resp.integer(count)
+  local visitor = { detail = 'count', count = call.resumed and tonumber(call.resumed[2]) or 0 }
+  local from = walk(call, '', READ_STEP, visitor)
+  if from then return commands.resume(args, from, tostring(visitor.count)) end
+  return resp.integer(visitor.count)
 end)
 
 command('randomkey', { arity = 1, flags = 'readonly', keys = NO_KEYS }, function(call)
   local row, keys = rows.random(call.tx, ''), {}
-  local function collect(key) keys[#keys + 1] = key end
+  local collect = { detail = 'key', visit = function(key) keys[#keys + 1] = key end }
   -- The row may be an element, or have expired. So take one of the next keys, or else of the first ones.
   for _, start in ipairs { row and row.key or '', '' } do
     local from = step(call, '', start, 32, collect)
@@ -158,7 +164,7 @@ local function flush(call, args)
   if call.is_atomic and call.session.other_databases and args[1]:lower() == 'flushall' then
     resp.fail 'ERR a transaction or script stays in one database: use FLUSHDB'
   end
-  local from = walk(call, '', DELETE_STEP, function(_, head) heads.delete(call, head) end)
+  local from = walk(call, '', DELETE_STEP, { detail = 'head', visit = function(_, head) heads.delete(call, head) end })
   if from then return commands.resume(args, from) end
   return resp.OK
 end

@@ -36,6 +36,8 @@ local PAGE = 1000 -- rows that one scan reads at most
 ---@class redis.Span a part of a sorted set. Its ends do not cut a run
 ---@field from? string the lowest place
 ---@field to? string the first place beyond it
+---@field min? number of a range of scores
+---@field max? number
 ---@field accepts? fun(member: string): boolean leaves out members that the ends cannot
 ---@field edges? { code: string, min?: redis.Limit, max?: redis.Limit } if it does that only in the runs at the ends
 
@@ -177,7 +179,7 @@ end
 ---@return redis.Span
 function ranking.by_score(min, max)
   local from, to = encode(min.value), encode(max.value)
-  return { from = min.is_open and beyond(from) or from, to = max.is_open and to or beyond(to) }
+  return { from = min.is_open and beyond(from) or from, to = max.is_open and to or beyond(to), min = min.value, max = max.value }
 end
 
 --- Returns the run to which a place belongs, if that is longer than RUN_BYTES.
@@ -301,18 +303,6 @@ local function range_of(zset, span, reverse)
   return { from = zset.prefix .. 's' .. from, to = zset.prefix .. 's' .. to, reverse = reverse }
 end
 
---- Iterates over the pages of a span's rows. That is cheaper than its elements, but ignores `accepts` and the order in runs.
----@param call redis.Call
----@param zset redis.Zset
----@param span redis.Span
----@param reverse? boolean
----@param size? integer of the first page
----@return fun(): flotilla.TxRow[]?, boolean
-local function pages(call, zset, span, reverse, size)
-  local range = range_of(zset, span, reverse)
-  return rows.pages(call.tx, range, range.from < range.to and huge or 0, size)
-end
-
 --- Calls `visit` with the elements of a span in their order, until it has had `limit`. Returns how many it had.
 ---@param call redis.Call
 ---@param zset redis.Zset
@@ -344,22 +334,25 @@ end
 ---@return integer rows that are cheaper to pass than to look up in a tree
 local function near() return floor(select(3, native.limits()) / 4) + 1 end
 
+---@param size integer rows that were counted at once
+---@return integer rows to count next
+local function grown(size) return math.min(8 * size, rows.PAGE_ROWS) end
+
 --- Returns how many rows are below a place, by counting them.
 ---@param call redis.Call
 ---@param zset redis.Zset
 ---@param place string
 ---@return integer
 local function count_below(call, zset, place)
-  local next_below, next_above = pages(call, zset, { to = place }, false, near()), pages(call, zset, { from = place }, true, near())
-  local below, above = 0, 0
+  local low, high = range_of(zset, { to = place }), range_of(zset, { from = place }, true)
+  local size, passed = near(), 0 -- on each side
   while true do -- nobody knows which end is nearer, so both are counted in turn
-    local page, is_last = next_below()
-    below = below + (page and #page or 0)
-    if is_last then return below end
-    page, is_last = next_above()
-    above = above + (page and #page or 0)
-    if is_last then return zset.count - above end
-    counts.await(call, zset, below + above)
+    local below = rows.pass(call.tx, low, size)
+    if below < size then return passed + below end
+    local above = rows.pass(call.tx, high, size)
+    if above < size then return zset.count - passed - above end
+    size, passed = grown(size), passed + size
+    counts.await(call, zset, 2 * passed)
   end
 end
 
@@ -414,26 +407,38 @@ local function ranks_of(call, zset, tree, span)
   return first or blocks.below(tree, span.from or ''), stop or span.to and blocks.below(tree, span.to) or zset.count
 end
 
+--- Guesses whether a span is cheaper to count than to look up, as if the scores were evenly spread.
+---@param zset redis.Zset
+---@param span redis.Span
+---@return boolean
+local function seems_short(zset, span)
+  if not span.min then return false end
+  local lowest, highest = ranking.decode(zset.first), ranking.decode(zset.last)
+  return (math.min(span.max, highest) - math.max(span.min, lowest)) * zset.count < near() * (highest - lowest)
+end
+
 ---@param call redis.Call
 ---@param zset redis.Zset
 ---@param span redis.Span
 ---@return integer count of its elements
 function ranking.count(call, zset, span)
   if ranking.covers(zset, span) then return zset.count end
-  local passed, tree = 0, nil
   if span.accepts then
-    tree = tree_for(call, zset, span, zset.count)
+    local tree = tree_for(call, zset, span, zset.count)
     if not tree then return ranking.walk(call, zset, span, false, huge) end
-  else
-    for page, is_last in pages(call, zset, span, false, zset.width and near()) do
-      passed = passed + #page
-      tree = not is_last and tree_for(call, zset, span, passed)
-      if tree then break end
-    end
-    if not tree then return passed end
+    local first, stop = ranks_of(call, zset, tree, span)
+    return math.max(stop - first, 0)
   end
-  local first, stop = ranks_of(call, zset, tree, span)
-  return math.max(stop - first, 0)
+  local range, size, passed = range_of(zset, span), zset.width and near() or huge, 0
+  local is_counted = zset.width and zset.width > 0 -- else the tree may cost more than a few rows
+  local tree = is_counted and not seems_short(zset, span) and counts.find(call, zset)
+  while not tree do
+    local count = rows.pass(call.tx, range, size)
+    if count < size then return passed + count end
+    size, passed = grown(size), passed + size
+    tree = tree_for(call, zset, span, passed)
+  end
+  return blocks.between(tree, span.from or '', span.to or zset.last .. '\0')
 end
 
 --- Turns a selection into one of the same elements that skips none but those of a run, if the set has a tree.
@@ -452,7 +457,8 @@ local function seek(call, zset, span, reverse, offset, limit)
   local first, stop = ranks_of(call, zset, tree, span)
   if offset >= stop - first then return span, 0, 0 end
   local rank = reverse and stop - 1 - offset or first + offset
-  local place, skipped = blocks.place(tree, rank), 0
+  local ahead = math.min(limit, stop - first - offset, near())
+  local place, skipped = blocks.place(tree, rank, reverse and -ahead or ahead), 0
   local from, to = place, place .. '\0'
   if #place > RUN_BYTES then
     local run = run_of(place)
@@ -535,8 +541,8 @@ end
 ---@return string[]
 function ranking.places(call, zset, span)
   if span.accepts then return ranking.list(call, zset, span, false, 0, huge, ranking.place) end
-  local places, start = {}, #zset.prefix + 2
-  for page in pages(call, zset, span) do
+  local places, start, range = {}, #zset.prefix + 2, range_of(zset, span)
+  for page in rows.pages(call.tx, range, range.from < range.to and huge or 0) do
     for i = 1, #page do places[#places + 1] = sub(page[i].key, start) end
   end
   return places

@@ -1,5 +1,7 @@
 -- flotilla: redis/rows.lua
 -- Ranges of rows: in pages, and at random.
+local native = require 'redis.native'
+
 local byte, random, sub = string.byte, math.random, string.sub
 
 local rows = {}
@@ -9,6 +11,30 @@ local PAGE_ROWS = 4096
 local NO_ROWS = {}
 
 rows.PAGE_BYTES, rows.PAGE_ROWS = PAGE_BYTES, PAGE_ROWS
+
+--- Returns a call's `tx` for a function in C, which takes no observer (events.lua).
+---@param tx flotilla.Tx|redis.Observer
+---@return flotilla.Tx
+function rows.bare_tx(tx) return type(tx) == 'table' and (tx --[[@as redis.Observer]]).tx or tx --[[@as flotilla.Tx]] end
+
+--- Counts the first rows of a range. That costs much less than to read them, because they do not become Lua values.
+---@param tx flotilla.Tx
+---@param range flotilla.TxRange has `from` and `to`, and loses these rows. It is empty if `from` is not below `to`
+---@param limit number
+---@return integer count below `limit` only if the range has ended
+---@return string? key of the last one
+function rows.pass(tx, range, limit)
+  local count, last = 0, nil
+  while count < limit and range.from < range.to do
+    local size = math.min(limit - count, PAGE_ROWS)
+    local page = { from = range.from, to = range.to, reverse = range.reverse, limit = size, bytes = PAGE_BYTES }
+    local _, found, key, is_cut = native.write_rows(rows.bare_tx(tx), page, nil, 0)
+    if found > 0 then count, last = count + found, key end
+    if found < size and not is_cut then break end
+    if range.reverse then range.to = key else range.from = key .. '\0' end
+  end
+  return count, last
+end
 
 --- Returns the first rows of a range: at most `limit`, and fewer if they are large.
 ---@param tx flotilla.Tx

@@ -1,5 +1,6 @@
 -- flotilla: redis/strings.lua
 -- The commands for strings. texts.lua has their rows.
+local columns = require 'redis.columns'
 local expiry = require 'redis.expiry'
 local heads = require 'redis.heads'
 local native = require 'redis.native'
@@ -122,11 +123,11 @@ end)
 -- ---- Several keys ----
 
 command('mget', { arity = -2, flags = 'readonly fast', keys = { 1, -1, 1 } }, function(call, args)
-  local replies = {}
-  for i, head in heads.each(call, args, 2, 1) do
+  local written, replies = columns.strings(call, args), {}
+  for i, head in heads.each(call, args, 2 + (written and written.count or 0), 1) do
     replies[i] = value_reply(call, head and head.type == 'string' and head or nil)
   end
-  return resp.array(replies)
+  return resp.after(written, resp.array(replies))
 end)
 
 ---@param call redis.Call

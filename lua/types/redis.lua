@@ -9,7 +9,8 @@ function native.reply_bytes_max() end
 ---@return string resp
 function native.write_reply(reply) end
 
---- Scans a page like tx:scan(), and writes its rows as RESP. Returns nothing if a name is too long.
+--- Scans a page like tx:scan(), and writes its rows as RESP. Returns nothing if a name is too long. Without `skipped` and
+--- `second` it only counts.
 ---@param tx flotilla.Tx
 ---@param range flotilla.TxRange
 ---@param skipped? integer bytes of a row's key before its name; nil: no names are written
@@ -20,6 +21,32 @@ function native.write_reply(reply) end
 ---@return string key of the last one
 ---@return boolean is_cut
 function native.write_rows(tx, range, skipped, name_max, second) end
+
+--- Reads the heads of a command's keys, and writes their values as RESP. Ends before the first one that is neither a
+--- plain string nor absent, or after a megabyte.
+---@param args string[] all but the first are keys
+---@param null string the RESP for an absent key
+---@return string text
+---@return integer count of the keys in it
+function native.write_strings(args, null) end
+
+--- Lists heads in their order: the key of one that surely exists, unless only a count is wanted; and the row and value of
+--- one that may have expired, or of every one if heads are wanted.
+---@class redis.HeadPage
+---@field [integer] string|string[]
+---@field rows integer
+---@field heads integer among them, listed or not
+---@field elements integer among them, of small collections
+---@field bytes integer of the rows
+
+--- Scans a page like tx:scan(), and finds its heads.
+---@param tx flotilla.Tx
+---@param range flotilla.TxRange
+---@param detail redis.Detail
+---@return redis.HeadPage
+---@return string key of the last row
+---@return boolean is_cut
+function native.scan_heads(tx, range, detail) end
 
 --- Turns the arguments of redis.call() into strings.
 ---@param ... any
@@ -85,6 +112,18 @@ function native.unpack(format, text, at) end
 ---@return integer weight the greatest
 ---@return integer load the greatest
 function native.pass_on(node, changes) end
+
+--- Finds the part to which a place belongs, or that has the row with so many rows of the node below it.
+---@param node string
+---@param changes string that are counted first, as by native.pass_on()
+---@param target string|integer
+---@return integer before the rows of earlier parts
+---@return integer count
+---@return integer id
+---@return string changes that wait beside it
+---@return string fence
+---@return string? following the fence of the next part
+function native.find_part(node, changes, target) end
 
 -- ---- hyperloglog.c. `registers` has a byte for each ----
 

@@ -54,18 +54,11 @@ struct redis_census {
 
 /* ---- Counting, in the lane ---- */
 
-/* Returns when a head expires; 0: never. lua/redis/heads.lua has the format. */
+/* Returns when a head expires; 0: never. */
 static uint64_t end_of(const struct txn_row *row)
 {
-    struct bytes text = row->value;
-    const uint8_t *at =
-        text.len > 0 && text.data[0] == REDIS_HEAD_MARK ? memchr(text.data, ' ', text.len) : NULL;
-    uint64_t ms = 0;
-    if (at == NULL)
-        return hlc_physical(row->expires);
-    while (++at < text.data + text.len && *at >= '0' && *at <= '9')
-        ms = 10 * ms + (uint64_t)(*at - '0');
-    return ms;
+    return script_app_head_is_plain(row->value) ? hlc_physical(row->expires)
+                                                : script_app_head_decode(row->value).expires_ms;
 }
 
 static err_t count_row(void *census, struct bytes key, uint64_t version, struct bytes stored)
@@ -78,7 +71,7 @@ static err_t count_row(void *census, struct bytes key, uint64_t version, struct 
         return ERR_OK;
     t->rows += 1 + txn_row_has_side(&row);
     uint64_t end_ms = end_of(&row);
-    if (row.live && redis_head_length(key) == key.len && (end_ms == 0 || end_ms > c->now_ms)) {
+    if (row.live && script_app_head_length(key) == key.len && (end_ms == 0 || end_ms > c->now_ms)) {
         t->now.keys++;
         t->now.expires += end_ms != 0;
         t->now.ends_ms += (double)end_ms;
@@ -99,7 +92,7 @@ static void count_page(struct redis_census *c, struct key_count *t)
     bool more = false;
     c->credit -= REGION_ROWS;
     err_t rc = storage_scan(c->node->store, &scan, count_row, c, &more, &next, &(struct err){ 0 });
-    size_t head_length = redis_head_length(buf_bytes(&next));
+    size_t head_length = script_app_head_length(buf_bytes(&next));
     if (head_length > 0 && head_length < next.len)
         next.data[(next.len = head_length) - 1] = 1;
     buf_free(&t->next);

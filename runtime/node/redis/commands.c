@@ -284,6 +284,8 @@ static const struct redis_command own[] = {
     OWN("discard", 1, REDIS_NOT_QUEUED, discard),
     OWN("unwatch", 1, 0, unwatch),
     OWN("get", 0, REDIS_IS_GET, NULL),
+    OWN("mget", 0, REDIS_IS_GET | REDIS_HAS_MANY_KEYS, NULL),
+    OWN("dbsize", 0, REDIS_IS_DBSIZE, NULL),
     OWN("watch", 0, REDIS_READS | REDIS_WATCHES, NULL),
     OWN("client", -2, REDIS_HAS_SUBCOMMANDS, NULL),
     OWN("client|id", 2, 0, redis_client_id),

@@ -192,7 +192,8 @@ static void row_changed(struct region_observer *o, uint64_t region, const struct
     struct node_redis *r = container_of(o, struct node_redis, events.observer);
     uint8_t key[KEYS_LEN_MAX];
     size_t len = 0;
-    if (change->kind != TXN_CHANGE_EXPIRE || redis_head_length(change->key) != change->key.len ||
+    if (change->kind != TXN_CHANGE_EXPIRE ||
+        script_app_head_length(change->key) != change->key.len ||
         !node_txn_is_redis(r->txn, change->ns) || !region_leads(r->node->regions, region, NULL))
         return;
     r->stats.expired++;

@@ -13,13 +13,13 @@
 #include "redis.h"
 #include "region/changes.h"
 #include "resp.h"
+#include "script/heads.h"
 
 #define REDIS_VERSION "7.0.15" /* whose commands these are */
 
 enum {
     REDIS_LARGE = 64 << 10,          /* bytes of input or output that wait while memory is short */
     REDIS_STRANGER_BYTES = 16 << 10, /* of a command, and of unread replies, before the login */
-    REDIS_HEAD_MARK = 255,           /* the first byte of every head but a plain string's */
     REDIS_DATABASES_MAX = 256        /* more than the option has room for */
 };
 #define REDIS_CREDIT_NS (20 * MS) /* see accounts.c */
@@ -234,8 +234,10 @@ struct redis_conn {
             REDIS_GET_UNUSUAL,
             REDIS_GET_READING,
             REDIS_GET_ABSENT,
-            REDIS_GET_FOUND
-        } get;
+            REDIS_GET_FOUND,  /* `outcome` has the value */
+            REDIS_GET_WRITTEN /* `outcome` has the reply */
+        } get;                /* its plain read */
+        uint8_t calls_due;    /* DBSIZE: before its next scan */
     } progress;
     bool reads_slowly; /* its last plain read had to wait */
     struct redis_call call;
@@ -370,10 +372,6 @@ static inline bool redis_may_operate(const struct pd_user *user)
 {
     return user != NULL && (user->rights & (PD_RIGHT_ADMIN | PD_RIGHT_OPERATE)) != 0;
 }
-/* Returns the length of the head's row with which a row begins; 0: it belongs to no key. */
-size_t redis_head_length(struct bytes row);
-/* Sets `home` to the row of a key's head; empty: the key is too long. */
-void redis_set_home(struct buf *home, struct bytes key);
 void redis_end_multi(struct redis_conn *c); /* also forgets the watched keys */
 void redis_exec(struct redis_conn *c, struct resp_command args);
 
@@ -395,6 +393,31 @@ void redis_answer_question(struct redis_conn *c);
 
 /* Like the `run` of a command. False: a call must do it. `is_last`: no command is queued behind it. */
 bool redis_get(struct redis_conn *c, struct resp_command args, bool is_last);
+/* What every plain read of a connection needs. */
+struct redis_read {
+    const struct pd_user *user; /* valid during this turn */
+    struct region_context context;
+    uint32_t ns;
+    uint64_t deadline;
+};
+/* False: the connection can make no plain read now. */
+bool redis_prepare_read(struct redis_conn *c, struct redis_read *ret);
+/* Returns true if a plain read has found that its key is absent, and not its namespace. */
+static inline bool redis_is_absent(const struct region_read *q)
+{
+    return q->rc == ERR_NOT_FOUND && q->error.msg[0] == '\0';
+}
+bool redis_announces_misses(const struct node_redis *r); /* which only a call does */
+/* Returns true if a quota limits the namespace's operations or time. Only a call pays for all its work. */
+bool redis_has_rates(const struct node_redis *r, uint32_t ns);
+
+/* ---- mget.c, dbsize.c ---- */
+
+/* Begins the plain read of MGET, unless it leaves `progress.get` as it is. */
+void redis_read_heads(struct redis_conn *c, struct resp_command args,
+                      const struct redis_read *read);
+/* Like the `run` of a command. False: a call must take the next step. */
+bool redis_dbsize(struct redis_conn *c);
 
 /* ---- commands.c ---- */
 
@@ -418,8 +441,10 @@ enum redis_flag {
     REDIS_NEEDS_VERSION = 4096,     /* session.version, which scripts and facts have anyway */
     REDIS_NEEDS_REPLICAS = 1 << 13, /* session.replicas */
     REDIS_MAY_SHARE = 1 << 14,      /* a call with the commands of other connections */
-    REDIS_IS_GET = 1 << 15,
+    REDIS_IS_GET = 1 << 15,         /* or MGET */
     REDIS_IS_FCALL = 1 << 24,
+    REDIS_HAS_MANY_KEYS = 1 << 25, /* MGET */
+    REDIS_IS_DBSIZE = 1 << 26,
 };
 struct redis_command {
     const char *name;

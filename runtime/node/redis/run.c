@@ -358,28 +358,6 @@ struct batch {
     bool writes, may_block;
 };
 
-/* The home is the head of the first key (lua/redis/heads.lua). */
-void redis_set_home(struct buf *home, struct bytes key)
-{
-    uint8_t *at = key.len <= COMMAND_KEY_MAX ? must_have(buf_reserve(home, 2 * key.len + 2)) : NULL;
-    if (at == NULL)
-        return;
-    for (size_t i = 0; i < key.len; i++)
-        if ((*at++ = key.data[i]) == 0)
-            *at++ = 255;
-    at[0] = at[1] = 0;
-    size_t len = (size_t)(at + 2 - home->data);
-    home->len = len <= COMMAND_KEY_MAX ? len : 0;
-}
-
-size_t redis_head_length(struct bytes row)
-{
-    for (size_t i = 0; i + 1 < row.len; i++)
-        if (row.data[i] == 0 && row.data[i + 1] != 255)
-            return row.data[i + 1] == 0 ? i + 2 : 0;
-    return 0;
-}
-
 /* An outsider has no right to its database. So it runs no scripts, and must not hold up those who have rights. */
 static bool is_outsider(struct redis_conn *c)
 {
@@ -421,7 +399,7 @@ static void add_to_batch(struct redis_conn *c, struct batch *b, const struct red
     b->may_block = b->may_block || find_stream_option(command, args, "block") != 0;
     uint32_t first_key = c->call.send.home.len == 0 ? first_key_of(command, args) : 0;
     if (first_key != 0 && first_key < args.count)
-        redis_set_home(&c->call.send.home, resp_argument(args, first_key));
+        script_app_head_row(&c->call.send.home, resp_argument(args, first_key));
     if ((command->flags & REDIS_HAS_SOURCE) != 0 && !is_outsider(c)) {
         bool is_loaded = command->first_key == 0;
         redis_script_add(c, resp_argument(args, is_loaded ? 2 : 1), is_loaded);
@@ -771,7 +749,10 @@ static void step(struct redis_conn *c, struct bytes queued)
         redis_run_errand(c);
         return;
     } else if (command->run == NULL) {
-        if ((command->flags & REDIS_IS_GET) == 0 || !redis_get(c, args, queued.len == 0)) {
+        bool is_plain = (command->flags & REDIS_IS_GET) != 0
+                            ? redis_get(c, args, queued.len == 0)
+                            : (command->flags & REDIS_IS_DBSIZE) != 0 && redis_dbsize(c);
+        if (!is_plain) {
             call_pipeline(c, command, args, queued);
             return;
         }

@@ -169,9 +169,12 @@ int script_app_redis_load(lua_State *L);  /* sets refs.redis and refs.redis_call
 /* Runs a call of lua/redis, and sets its results. False: it has written nothing, and Lua must run it. */
 bool script_app_run_plain_sets(lua_State *L, struct script_app *app);
 
-/* ---- blocks.c, replies.c: functions of 'redis.native' ---- */
+/* ---- blocks.c, heads.c, replies.c: functions of 'redis.native' ---- */
 
 int script_app_pass_on(lua_State *L);
+int script_app_find_part(lua_State *L);
+int script_app_scan_heads(lua_State *L);
+int script_app_write_strings(lua_State *L);
 int script_app_write_reply(lua_State *L);
 int script_app_write_rows(lua_State *L);
 int script_app_to_strings(lua_State *L);

@@ -1,9 +1,8 @@
-/* The inner loop of lua/redis/blocks.lua, for 'redis.native': passes changes on to the parts of a node. That file
- * explains the tree, and has the formats PART and CHANGE. Most nodes need nothing else, so Lua does not decode them. */
+/* The inner loops of lua/redis/blocks.lua, for 'redis.native': they pass changes on to the parts of a node, and find a
+ * part. That file explains the tree, and has the formats PART and CHANGE. Lua decodes only nodes that it rearranges. */
 #include "app_int.h"
 
 #include <assert.h>
-#include <stdlib.h>
 
 #include "base/array.h"
 #include "base/codec.h"
@@ -130,25 +129,79 @@ static struct part extremes_of(const struct node *node)
     return x;
 }
 
+/* Returns the parts of a node, with the changes counted. They are valid until the app next uses its buffer `packed`. */
+static struct node open_node(lua_State *L, struct bytes text, struct bytes changes)
+{
+    struct buf *room = &script_app_of(L)->packed;
+    size_t bytes = (text.len / PART_BYTES + 1) * sizeof(struct part);
+    script_limit_charge(L, text.len / PART_BYTES + changes.len / 8);
+    buf_clear(room);
+    struct node node = { .parts = memset(must_have(buf_reserve(room, bytes)), 0, bytes) };
+    if (!read_parts(&node, text) || !count_changes(&node, changes))
+        luaL_error(L, "the counts of a sorted set are damaged");
+    return node;
+}
+
 int script_app_pass_on(lua_State *L)
 {
     luaL_checkstring(L, 1);
     luaL_checkstring(L, 2);
     struct bytes text = script_app_bytes(L, 1), changes = script_app_bytes(L, 2);
-    script_limit_charge(L, text.len / PART_BYTES + changes.len / 8);
     size_t room = text.len + 2 * changes.len; /* a place may also become the first fence */
     uint8_t *out = lua_newuserdata(L, room);
-    struct node node = { .parts = must_calloc(text.len / PART_BYTES + 1, sizeof *node.parts) };
-    bool is_valid = read_parts(&node, text) && count_changes(&node, changes);
-    const uint8_t *end = is_valid ? write_parts(&node, changes, out) : out;
+    struct node node = open_node(L, text, changes);
+    const uint8_t *end = write_parts(&node, changes, out);
     assert(end <= out + room);
     struct part extremes = extremes_of(&node);
-    free(node.parts);
-    if (!is_valid)
-        return luaL_error(L, "the counts of a sorted set are damaged");
     script_app_push_bytes(L, bytes_from(out, (size_t)(end - out)));
     lua_pushnumber(L, extremes.count);
     lua_pushnumber(L, extremes.weight);
     lua_pushnumber(L, extremes.load);
     return 4;
+}
+
+/* Returns the part that has the row with `rank` rows below it, or else the last one. */
+static struct part *part_with(const struct node *node, lua_Number rank)
+{
+    struct part *p = node->parts;
+    for (; p < node->parts + node->count - 1 && rank >= p->count; p++)
+        rank -= p->count;
+    return p;
+}
+
+/* Pushes all changes that wait beside a part. */
+static void push_changes(lua_State *L, const struct node *node, const struct part *p,
+                         struct bytes changes)
+{
+    struct buf *all = &script_app_of(L)->text;
+    buf_clear(all);
+    must_append(all, p->changes);
+    struct change c;
+    for (const uint8_t *at = changes.data; p->added > 0 && take_change(&changes, &c);
+         at = changes.data)
+        if (locate(node, c.place) == p)
+            must_append(all, bytes_from(at, (size_t)(changes.data - at)));
+    script_app_push_bytes(L, buf_bytes(all));
+}
+
+int script_app_find_part(lua_State *L)
+{
+    enum { TEXT = 1, CHANGES, TARGET };
+    luaL_checkstring(L, TEXT);
+    luaL_checkstring(L, CHANGES);
+    bool is_place = lua_type(L, TARGET) == LUA_TSTRING;
+    lua_Number rank = is_place ? 0 : luaL_checknumber(L, TARGET), before = 0;
+    struct bytes text = script_app_bytes(L, TEXT), changes = script_app_bytes(L, CHANGES);
+    struct node node = open_node(L, text, changes);
+    const struct part *p =
+        is_place ? locate(&node, script_app_bytes(L, TARGET)) : part_with(&node, rank);
+    for (const struct part *earlier = node.parts; earlier < p; earlier++)
+        before += earlier->count;
+    lua_pushnumber(L, before);
+    lua_pushnumber(L, p->count);
+    lua_pushnumber(L, p->id);
+    push_changes(L, &node, p, changes);
+    script_app_push_bytes(L, p->fence);
+    p + 1 < node.parts + node.count ? script_app_push_bytes(L, p[1].fence) : lua_pushnil(L);
+    return 6;
 }

@@ -10,12 +10,10 @@
 
 #include "base/hlc.h"
 #include "base/must.h"
+#include "script/heads.h"
 
 enum { COMMANDS_MAX = 1000, KEY_BYTES_MAX = 1024, VALUE_BYTES_MAX = 64 << 10 };
-enum { SET_COST = 100 }; /* instructions, so that a batch of calls ends in time */
-enum {
-    HEAD_MARK = 255
-}; /* lua/redis/heads.lua: the first byte of every head but a plain string's */
+enum { SET_COST = 100 };                  /* instructions, so that a batch of calls ends in time */
 #define TTL_MS_MAX UINT64_C(100000000000) /* three years: a row's expiry reaches further */
 
 struct plain_set {
@@ -23,11 +21,6 @@ struct plain_set {
     struct bytes row, value;
     uint64_t ttl_ms; /* 0: none */
 };
-
-static bool is_head(struct bytes value)
-{
-    return value.len > 0 && value.data[0] == HEAD_MARK;
-}
 
 static bool take_string(struct bytes *in, struct bytes *ret)
 {
@@ -89,7 +82,7 @@ static bool take_plain_set(struct bytes *in, struct plain_set *ret)
     memcpy(ret->room, key.data, key.len);
     memset(ret->room + key.len, 0, 2);
     ret->row = bytes_from(ret->room, key.len + 2);
-    return ret->value.len <= VALUE_BYTES_MAX && !is_head(ret->value);
+    return ret->value.len <= VALUE_BYTES_MAX && script_app_head_is_plain(ret->value);
 }
 
 /* Lua decides how far a pipeline with keys of other regions goes. */
@@ -114,7 +107,7 @@ static err_t put(struct script_app *app, const struct plain_set *set)
     err_t rc = txn_draft_get(draft, set->row, /* before */ false, &old, &app->error);
     if (rc != ERR_OK)
         return rc;
-    return old.found && is_head(old.value)
+    return old.found && !script_app_head_is_plain(old.value)
                ? ERR_INVALID_ARGUMENT
                : txn_draft_put(draft, set->row, set->value, &expiry, &app->error);
 }

@@ -7,8 +7,9 @@
 #include <stdio.h>
 
 #include "base/must.h"
+#include "script/heads.h"
 
-enum { ELEMENT_COST = 4, FRACTION_COST = 100 }; /* instructions */
+enum { ELEMENT_COST = 4, KEY_COST = 20, FRACTION_COST = 100 }; /* instructions */
 enum { TEXT_KEPT = 64 << 10, NUMBER_ROOM = 32 };
 enum { REPLY = 1, KIND, LINE, TEXT, COUNT }; /* the stack of script_app_write_reply() */
 
@@ -180,6 +181,52 @@ int script_app_write_rows(lua_State *L)
     script_app_push_bytes(L, page.count > 0 ? page.items[page.count - 1].key : BYTES(""));
     lua_pushboolean(L, page.is_cut);
     return 4;
+}
+
+/* ---- Strings ---- */
+
+/* Returns the row of the head of a key in the list at `index`, valid until the next one. Empty: the key is too long. */
+static struct bytes head_at(lua_State *L, int index, int place)
+{
+    struct buf *row = &script_app_of(L)->packed;
+    lua_rawgeti(L, index, place);
+    script_app_head_row(row, script_app_bytes(L, -1));
+    lua_pop(L, 1);
+    return buf_bytes(row);
+}
+
+int script_app_write_strings(lua_State *L)
+{
+    enum { COMMAND = 1, NULL_REPLY, FIRST = 2 };
+    enum { STRINGS_BYTES = 1 << 20 }; /* beyond them a copy costs more memory than it saves time */
+    enum { AHEAD = 64 };              /* keys that are fetched together */
+    luaL_checktype(L, COMMAND, LUA_TTABLE);
+    luaL_checkstring(L, NULL_REPLY);
+    struct script_app *app = script_app_of(L);
+    struct txn_draft *draft = app->run.call->draft;
+    int place = FIRST, last = (int)lua_objlen(L, COMMAND);
+    err_t rc = ERR_OK;
+    uint64_t paused_at = script_limit_pause(app->state); /* rows have their own limit */
+    buf_clear(&app->text);
+    for (; place <= last && app->text.len < STRINGS_BYTES; place++) {
+        bool announces = (place - FIRST) % AHEAD == 0;
+        for (int i = place; announces && i <= last && i < place + AHEAD; i++)
+            txn_draft_will_read(draft, head_at(L, COMMAND, i));
+        struct bytes row = head_at(L, COMMAND, place);
+        struct txn_item item;
+        if (row.len == 0 ||
+            (rc = txn_draft_get(draft, row, /* before */ false, &item, &app->error)) != ERR_OK ||
+            !script_app_head_is_plain(item.value))
+            break;
+        item.found ? put_bulk(L, &app->text, item.value)
+                   : put(L, &app->text, script_app_bytes(L, NULL_REPLY));
+    }
+    script_limit_resume(app->state, paused_at);
+    script_app_check_draft(L, app, rc);
+    script_limit_charge(L, KEY_COST * (uint64_t)(place - FIRST) + app->text.len / 256);
+    push_written(L, &app->text);
+    lua_pushinteger(L, place - FIRST);
+    return 2;
 }
 
 /* ---- Arguments ---- */
