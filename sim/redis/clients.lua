@@ -23,7 +23,7 @@ local TOURS_ALONE, SCENES_ALONE = 24, 5 -- in a run without other loads
 local CALM_PATIENCE_MS = 150000 -- more than all waits of a pipeline
 local TIMEOUT_MS, GATHER_MS_MAX = 30000, 200 -- see host.set_times()
 local STALE_MS_MAX = 2000
-local SCENES = { 'pubsub', 'pubsub', 'events', 'events', 'libraries', 'large', 'sessions', 'answers', 'options' }
+local SCENES = { 'pubsub', 'pubsub', 'events', 'events', 'libraries', 'large', 'reads', 'sessions', 'answers', 'options' }
 local CALM_TRIES = 3 -- of a scene: leaders also change without faults
 local ADDS = { SET = true, HSET = true, LPUSH = true, RPUSH = true, SADD = true, ZADD = true, XADD = true }
 -- With the sizes of an episode, these commands and those with STORE may work in steps (lua/redis/stage.lua).

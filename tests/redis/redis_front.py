@@ -521,6 +521,12 @@ def test_other_machines_need_tls_and_rights() -> None:
     admin = Client(host=OTHER_MACHINE, user="anna")
     same(admin("MSET", *(word for i in range(300) for word in (f"hidden:{i}", i))), "OK")
     same(c.pipeline("SCAN 0 MATCH hidden:*", "SCAN 0"), [["0", []], ["0", ["w:1"]]])
+    same(c("MGET r:1 w:1"), [None, "v"])
+    has(c("MGET w:1 hidden:1"), "-NOPERM")
+    many = [f"{prefix}:many{i}" for prefix in "wx" for i in range(6000)]
+    same(admin("MSET", *(word for key in many for word in (key, ""))), "OK")
+    same(c("DBSIZE"), 6001)
+    same(admin("DEL", *many), len(many))
     same(c("CLIENT KILL ID", admin("CLIENT ID")), 0)
     c("PSUBSCRIBE *")
     same(admin.pipeline("PUBLISH other x", "PUBLISH r:c y"), [0, 1])

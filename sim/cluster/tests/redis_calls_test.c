@@ -149,6 +149,56 @@ TEST(stuck_key_is_not_shown_after_its_time)
     end();
 }
 
+/* ---- Without Lua ---- */
+
+/* Each set ends a page, so the first step of DBSIZE ends among them. The others are behind them, in both regions. */
+static void start_with_many_pages(void)
+{
+    start_with_redis();
+    CHECK_REPLY(
+        send_to(low,
+                EVAL("for i = 10, 49 do for k = 1, 9 do redis.call('ZADD', 'a' .. i, k, k) end end",
+                     "a10")),
+        "$-1");
+    CHECK_REPLY(send_to(low, "MSET c 1 d 1 x 1 y 1\n"), "+OK");
+    CHECK_REPLY(send_to(low, "DEL d y\n"), ":2");
+}
+
+/* The clock leaps, so DBSIZE comes before the timer or the sweep that removes the key. */
+TEST(dbsize_counts_no_key_whose_time_is_over)
+{
+    static const char *const commands[] = {
+        "PSETEX e 150 v\n",
+        EVAL("redis.call('SADD', 'e', 1) redis.call('PEXPIRE', 'e', 150)", "e"),
+        EVAL("redis.call('HSET', 'e', 1, 1) redis.call('HPEXPIRE', 'e', 150, 'FIELDS', 1, 1)", "e"),
+    };
+    for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
+        start_with_many_pages();
+        for (unsigned node = 0; node < STORES; node++)
+            CHECK_REPLY(send_to(node, "DBSIZE\n"), ":42");
+        CHECK(reply_of(send_to(low, commands[i]))[0] != '-');
+        sim_cluster_set_wall_offset(cluster, low, 200 * MS);
+        CHECK_REPLY(send_to(low, "DBSIZE\n"), ":42");
+        end();
+    }
+}
+
+/* The script is committed, but its home stays locked, because its other key cannot be finished. */
+TEST(dbsize_and_mget_see_a_committed_key_that_is_not_finished)
+{
+    start_with_many_pages();
+    outage = (struct outage){ .is_on = true, .kind = TXN_FINISH };
+    CHECK_REPLY(send_to(low, EVAL("redis.call('INCR', 'e') return redis.call('INCR', 'x')", "e")),
+                ":2");
+    struct sent *size = send_to(low, "DBSIZE\n"), *values = send_to(low, "MGET d e\n");
+    sim_cluster_run(cluster, 500 * MS);
+    outage = (struct outage){ 0 };
+    CHECK_REPLY(size, ":43");
+    CHECK_REPLY(values, "*2");
+    CHECK_STR(values->reply + strlen("*2\r\n"), "$-1\r\n$1\r\n1\r\n");
+    end();
+}
+
 /* ---- Round trips ---- */
 
 /* Each of these lists takes a read of its own. Across a slow link, a thousand reads would outlast any timeout. */
