@@ -76,7 +76,7 @@ function glob.compile(pattern)
   local first, last, last_length, middle = '^' .. concat(parts[1]), '^' .. concat(parts[#parts]), #parts[#parts], {}
   for i = 2, #parts - 1 do middle[i - 1] = concat(parts[i]) end
   return function(text)
-    local matched, _ = 0, nil
+    local matched, _ = 0, nil ---@type integer?, any
     if first ~= '^' then _, matched = find(text, first) end
     if #parts == 1 then return matched == #text end
     for i = 1, #middle do

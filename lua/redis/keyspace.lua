@@ -47,7 +47,7 @@ end
 
 ---@class redis.Visitor
 ---@field detail redis.Detail
----@field visit? fun(key: string, head: redis.Head) is called for each key, unless they are only counted
+---@field visit? fun(key: string, head?: redis.Head) gets each key, unless they are only counted; and its head if it wants that
 ---@field count? integer gets the number of keys added
 
 --- Visits the keys of a page. C has judged most of its heads, but only heads.decode() can tell whether the others exist.
@@ -57,12 +57,14 @@ end
 local function visit_page(call, page, visitor)
   local visit, count = visitor.visit, page.heads
   for i = 1, #page do
-    local key, head = page[i], nil
-    if type(key) == 'table' then
-      head = heads.decode(call, key[1], key[2])
-      key, count = head and heads.key_of(key[1]), head and count or count - 1
+    local listed = page[i]
+    if type(listed) == 'table' then
+      local head = heads.decode(call, listed[1], listed[2])
+      if head and visit then visit((assert(heads.key_of(listed[1]))), head) end
+      count = head and count or count - 1
+    elseif visit then
+      visit(listed)
     end
-    if key and visit then visit(key --[[@as string]], head --[[@as redis.Head]]) end
   end
   visitor.count = (visitor.count or 0) + count
 end
@@ -164,7 +166,7 @@ local function flush(call, args)
   if call.is_atomic and call.session.other_databases and args[1]:lower() == 'flushall' then
     resp.fail 'ERR a transaction or script stays in one database: use FLUSHDB'
   end
-  local from = walk(call, '', DELETE_STEP, { detail = 'head', visit = function(_, head) heads.delete(call, head) end })
+  local from = walk(call, '', DELETE_STEP, { detail = 'head', visit = function(_, head) heads.delete(call, assert(head)) end })
   if from then return commands.resume(args, from) end
   return resp.OK
 end
