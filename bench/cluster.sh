@@ -54,32 +54,6 @@ flotilla_start() {
         die "the namespaces for transactions could not be created"
 }
 
-# Starts three members with the default durability: a majority syncs every write.
-etcd_start() {
-    local i peers='' ports=() peer_ports=()
-    etcd_endpoints=''
-    say_version "$etcd"
-    for i in 0 1 2; do
-        ports[i]=$(free_port) && peer_ports[i]=$(free_port) || return 1
-        peers+=${peers:+,}n$i=http://127.0.0.1:${peer_ports[i]}
-        etcd_endpoints+=${etcd_endpoints:+,}127.0.0.1:${ports[i]}
-    done
-    for i in 0 1 2; do
-        "$etcd" --name "n$i" --data-dir "$dir/etcd$i" --initial-cluster "$peers" --initial-cluster-state new \
-            --listen-client-urls "http://127.0.0.1:${ports[i]}" --advertise-client-urls "http://127.0.0.1:${ports[i]}" \
-            --listen-peer-urls "http://127.0.0.1:${peer_ports[i]}" \
-            --initial-advertise-peer-urls "http://127.0.0.1:${peer_ports[i]}" \
-            --quota-backend-bytes 8589934592 --log-level error --logger zap >"$dir/etcd$i.log" 2>&1 &
-        pids[etcd]+=${pids[etcd]:+,}$!
-    done
-    for ((i = 0; i < 100; i++)); do
-        "$dir/etcdload" -endpoints "$etcd_endpoints" -op fill -keys 1 -callers 1 2>"$dir/etcdload.log" && return 0
-        sleep 0.2
-    done
-    tail -1 "$dir/etcdload.log" >&2
-    return 1
-}
-
 # load SYSTEM OP BYTES CALLERS SECONDS: prints the result of the system's load generator. OP is one of loadgen's, new
 # (puts, each with a new key) or fill (writes all keys once), or one of applications.sh.
 load() {
@@ -95,8 +69,7 @@ load() {
             --keys "$KEYS" --pid "${pids[$1]}" --brief
         ;;
     etcd)
-        "$dir/etcdload" -endpoints "$etcd_endpoints" -op "${2%-2}" -value "$3" -callers "$4" -connections $connections -seconds "$5" \
-            -keys "$KEYS" -pid "${pids[$1]}"
+        etcdload -op "${2%-2}" -value "$3" -callers "$4" -connections $connections -seconds "$5" -keys "$KEYS"
         ;;
     tarantool)
         tarantool bench/peers/tarantoolload.lua "$tarantool_port" "$2" "$4" $connections "$5" "$3" "${pids[$1]}"
@@ -121,8 +94,7 @@ measure() {
 flotilla_start
 if [[ $wanted != *etcd* ]]; then
     :
-elif command -v "$etcd" >/dev/null && command -v go >/dev/null &&
-    GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$(realpath "$bin/..")/gocache go build -o "$dir/etcdload" bench/peers/etcdload.go 2>"$dir/go.log"; then
+elif build_etcdload; then
     etcd_start || die "etcd does not answer"
     systems+=(etcd)
 else

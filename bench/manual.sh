@@ -13,6 +13,7 @@ measure() {
 }
 
 measure bench/size.sh one rocksdb regions
+measure bench/deployed.sh
 measure VALUES=128 SUSTAINED=2 SECONDS_EACH=2 bench/cluster.sh
 measure SECONDS_EACH=2 bench/applications.sh
 measure REPS=1 bench/procedures.sh hot

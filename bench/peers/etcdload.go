@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
+	"go.etcd.io/etcd/pkg/transport"
 )
 
 var (
@@ -30,6 +31,7 @@ var (
 	seconds     = flag.Float64("seconds", 3, "measured seconds, after half a second of warm-up")
 	size        = flag.Int("value", 128, "bytes of a value")
 	keys        = flag.Int("keys", 100000, "key space")
+	certs       = flag.String("certs", "", "a folder with user.crt, user.key and ca.crt, for TLS")
 	pids        = flag.String("pid", "", "process ids of the servers, comma separated")
 )
 
@@ -145,7 +147,14 @@ func runOne(c *clientv3.Client, r *rand.Rand, next *int64) (done bool) {
 }
 
 func connect(at []string) *clientv3.Client {
-	c, err := clientv3.New(clientv3.Config{Endpoints: at, DialTimeout: 5 * time.Second})
+	config := clientv3.Config{Endpoints: at, DialTimeout: 5 * time.Second}
+	if *certs != "" {
+		files := transport.TLSInfo{CertFile: *certs + "/user.crt", KeyFile: *certs + "/user.key", TrustedCAFile: *certs + "/ca.crt"}
+		var err error
+		config.TLS, err = files.ClientConfig()
+		must(err)
+	}
+	c, err := clientv3.New(config)
 	must(err)
 	return c
 }

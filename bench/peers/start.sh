@@ -11,6 +11,44 @@ done
 # say_version PROGRAM
 say_version() { echo "bench: the peer is $("$1" --version | sed -n '1s/ sha=.*//; 1p')" >&2; }
 
+# Fails if etcd or Go is not installed.
+build_etcdload() {
+    command -v "$etcd" >/dev/null && command -v go >/dev/null &&
+        GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$(realpath "$bin/..")/gocache \
+            go build -o "$dir/etcdload" bench/peers/etcdload.go 2>"$dir/go.log"
+}
+
+etcdload() { "$dir/etcdload" -endpoints "$etcd_endpoints" -pid "${pids[etcd]}" -certs "$etcd_user_certs" "$@"; }
+
+# etcd_start [NODE_CERTS USER_CERTS]: starts three members with the default durability: a majority syncs every write.
+# With the two folders of `flotilla cert`, all connections have TLS and a certificate at both ends.
+etcd_start() {
+    local i peers='' ports=() peer_ports=() tls=() host=http${1:+s}://127.0.0.1
+    etcd_endpoints='' etcd_user_certs=${2:-}
+    say_version "$etcd"
+    for i in ${1:+-- --peer-}; do
+        tls+=("${i}cert-file=$1/node.crt" "${i}key-file=$1/node.key" "${i}trusted-ca-file=$1/ca.crt" "${i}client-cert-auth")
+    done
+    for i in 0 1 2; do
+        ports[i]=$(free_port) && peer_ports[i]=$(free_port) || return 1
+        peers+=${peers:+,}n$i=$host:${peer_ports[i]}
+        etcd_endpoints+=${etcd_endpoints:+,}$host:${ports[i]}
+    done
+    for i in 0 1 2; do
+        "$etcd" --name "n$i" --data-dir "$dir/etcd$i" --initial-cluster "$peers" --initial-cluster-state new \
+            --listen-client-urls "$host:${ports[i]}" --advertise-client-urls "$host:${ports[i]}" \
+            --listen-peer-urls "$host:${peer_ports[i]}" --initial-advertise-peer-urls "$host:${peer_ports[i]}" \
+            --quota-backend-bytes 8589934592 --log-level error --logger zap "${tls[@]}" >"$dir/etcd$i.log" 2>&1 &
+        pids[etcd]+=${pids[etcd]:+,}$!
+    done
+    for ((i = 0; i < 100; i++)); do
+        etcdload -op fill -keys 1 -callers 1 2>"$dir/etcdload.log" && return 0
+        sleep 0.2
+    done
+    tail -1 "$dir/etcdload.log" >&2
+    return 1
+}
+
 # Starts a master and two replicas.
 tarantool_start() {
     local i tries port master=''
