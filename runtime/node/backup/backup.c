@@ -6,9 +6,26 @@
 #include "backup_int.h"
 #include "base/container.h"
 #include "base/must.h"
+#include "base/pb.h"
 #include "changes.h"
 #include "decode/message.h"
+#include "kv/forward.h"
 #include "proto/backuppb.h"
+
+void backup_forward_read(const struct node_call *call, uint64_t store, uint32_t field,
+                         size_t bytes_max)
+{
+    struct buf body = { 0 };
+    struct node_call limited = *call;
+    must_append(&body, call->request->body);
+    pb_append_u64(&body, field, bytes_max); /* the last value of a field counts */
+    limited.completed = &body;
+    if (call->request->caller->store != 0 ||
+        !node_forward(&limited, &(struct region_hint){ .leader_store = store },
+                      /* client_follows */ false))
+        node_call_fail(call, ERR_UNAVAILABLE, "this node cannot reach the store", 0);
+    buf_free(&body);
+}
 
 /* A step of a backup that another node has requested. */
 struct asked_step {

@@ -82,6 +82,13 @@ struct node_backups {
     bool stopped;
 };
 
+/* ---- backup.c ---- */
+
+/* Forwards a read to the store that has the data, or refuses it. That store does not know the frame limit of this
+ * node's client, so the request gets `bytes_max` as its field number `field`. */
+void backup_forward_read(const struct node_call *call, uint64_t store, uint32_t field,
+                         size_t bytes_max);
+
 /* ---- cut.c ---- */
 
 /* Does a step on this store. */

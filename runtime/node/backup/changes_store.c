@@ -9,7 +9,7 @@
 #include "base/duration.h"
 #include "base/keys.h"
 #include "base/must.h"
-#include "kv/forward.h"
+#include "fields/backuppb.h"
 #include "proto/backuppb.h"
 #include "region/change_log.h"
 #include "txn/txn.h"
@@ -152,13 +152,18 @@ static void read_done(struct env_job *job)
     free(q);
 }
 
+static size_t page_bytes(const PbChangesPart *part, const struct node_call *call)
+{
+    size_t page = call->request->caller->response_max / 4;
+    page = page < PAGE_BYTES ? page : PAGE_BYTES;
+    return part->bytes_max != 0 && part->bytes_max < page ? part->bytes_max : page;
+}
+
 /* Takes over the arena, which has `part`. The lane has the priority of requests, so that it keeps up with writes. */
 static void read_part(struct node_backups *b, const struct node_call *call,
                       const PbChangesPart *part, struct arena *arena)
 {
     struct read *q = must_malloc(sizeof *q);
-    size_t page = call->request->caller->response_max / 4;
-    page = page < PAGE_BYTES ? page : PAGE_BYTES;
     *q = (struct read){
         .job = { .run = read_run, .done = read_done },
         .call = *call,
@@ -166,7 +171,7 @@ static void read_part(struct node_backups *b, const struct node_call *call,
         .arena = *arena,
         .part = part,
         .cursor = { part->log, part->position, part->end, part->from, part->to },
-        .page_bytes = part->bytes_max != 0 && part->bytes_max < page ? part->bytes_max : page,
+        .page_bytes = page_bytes(part, call),
     };
     *arena = (struct arena){ 0 };
     if (b->stopped)
@@ -188,8 +193,7 @@ void changes_handle_read(void *user, const struct node_call *call)
         node_call_fail(call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
     else if (part->store == b->node->node_id && !config_is_gateway(&b->node->config))
         read_part(b, call, part, &arena);
-    else if (!node_forward(call, &(struct region_hint){ .leader_store = part->store },
-                           /* client_follows */ false))
-        node_call_fail(call, ERR_UNAVAILABLE, "this node cannot reach the store", 0);
+    else
+        backup_forward_read(call, part->store, PB_CHANGES_PART_BYTES_MAX, page_bytes(part, call));
     arena_free(&arena);
 }

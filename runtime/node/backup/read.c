@@ -17,7 +17,7 @@
 #include "base/map.h"
 #include "base/must.h"
 #include "cluster/pd_client.h"
-#include "kv/forward.h"
+#include "fields/backuppb.h"
 #include "proto/backuppb.h"
 
 enum {
@@ -267,10 +267,8 @@ static void read_begin(struct node_backups *b, const struct node_call *call,
 {
     struct err e = { 0 };
     if (asked->store != b->node->node_id) {
-        /* Another store has the rows. node_forward() sends to a leader, so the hint names that store as the leader. */
-        struct region_hint to = { .leader_store = asked->store };
-        if (!node_forward(call, &to, /* client_follows */ false))
-            node_call_fail(call, ERR_UNAVAILABLE, "this node cannot reach the store", 0);
+        backup_forward_read(call, asked->store, PB_BACKUP_READ_REQUEST_BYTES_MAX,
+                            rows_max(asked, call));
         return;
     }
     struct backup_cut *cut = backup_cut_find(b, asked->id);

@@ -1,7 +1,7 @@
 /* A second replica confirms the rows of a backup, so those of a replica that silently differs get into none. */
 #include "sim_cluster/cluster.h"
 
-#include "backup/row.h"
+#include "backup/change.h"
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
@@ -57,20 +57,28 @@ static void run_1ms(struct run *r)
 }
 
 /* Starts a cluster with two regions. */
-static void start(struct run *r, uint64_t seed)
+static void start_with_frames(struct run *r, uint64_t seed, uint32_t frame_max)
 {
     struct sim_cluster_config config = { .seed = seed, .nodes = NODES, .clients = WRITERS };
     struct err e = { 0 };
     *r = (struct run){ .c = sim_cluster_new(&config) };
     prng_seed(&r->prng, seed);
-    for (unsigned i = 0; i < NODES; i++)
+    for (unsigned i = 0; i < NODES; i++) {
+        if (frame_max != 0)
+            sim_cluster_node_config(r->c, i)->limits.frame_max = frame_max;
         CHECK_OK(sim_cluster_start(r->c, i, &e), e);
+    }
     sim_cluster_run(r->c, 10 * SECOND);
     for (unsigned key = 0; key < KEYS; key++)
         for (write_key(r, r->writers, key, "right"); r->writers[0].is_running;)
             run_1ms(r);
     CHECK(replicas_split_at(r->c, bytes_from("\0\0\0\1m", 5)));
     sim_cluster_run(r->c, 3 * SECOND);
+}
+
+static void start(struct run *r, uint64_t seed)
+{
+    start_with_frames(r, seed, /* the default */ 0);
 }
 
 static void finish(struct run *r)
@@ -291,3 +299,61 @@ TEST(backup_refuses_a_changed_cursor_instead_of_outvoting_its_store)
 }
 
 TEST_MAIN()
+
+static const PbChangesPlanResponse *plan(struct run *r, uint64_t from, uint64_t to)
+{
+    struct buf body = { 0 };
+    PB_ENCODE(&body, PB(ChangesPlanRequest, .from = from, .to = to));
+    struct bytes reply = ask(r, NET_CHANGES_PLAN, &body);
+    return PB_DECODE(ChangesPlanResponse, reply, &r->arena, NULL);
+}
+
+static unsigned count_changes(struct run *r, PbChangesPart part)
+{
+    unsigned count = 0;
+    while (part.position < part.end) {
+        struct buf body = { 0 };
+        struct backup_change change;
+        PB_ENCODE(&body, &part);
+        struct bytes reply = ask(r, NET_CHANGES_READ, &body);
+        const PbChangesReadResponse *m = PB_DECODE(ChangesReadResponse, reply, &r->arena, NULL);
+        CHECK_EQ(pb_status(m->status, NULL), ERR_OK);
+        for (struct bytes in = from_pb(m->changes); backup_change_take(&in, &change);)
+            count += !backup_is_setting(&change.row);
+        part.position = m->position;
+    }
+    return count;
+}
+
+/* Most of these reads go to a node that forwards them. */
+TEST(pages_of_rows_and_changes_fit_into_the_frames_of_the_client)
+{
+    enum { ROUNDS = 6 };
+    char value[8001] = "";
+    struct run r;
+    memset(value, 'v', sizeof value - 1);
+    start_with_frames(&r, /* seed */ 1, SIM_CLUSTER_FRAME_MIN);
+    (void)plan(&r, 0, 0); /* the stores begin to keep their changes */
+    uint64_t from = plan(&r, 0, 0)->stamp;
+    for (unsigned key = 0; key < KEYS; key++)
+        for (write_key(&r, r.writers, key, value); r.writers[0].is_running;)
+            run_1ms(&r);
+    uint64_t to = plan(&r, 0, 0)->stamp;
+    sim_cluster_run(r.c, 2 * SECOND);
+    const PbChangesPlanResponse *planned = plan(&r, from, to);
+    const PbBackupBeginResponse *begun = begin(&r);
+    unsigned changes = 0;
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        for (size_t i = 0; i < planned->n_parts; i++)
+            changes += count_changes(&r, *planned->parts[i]);
+        for (size_t i = 0; i < begun->n_parts; i++)
+            for (uint32_t k = 0; k < begun->parts[i]->regions; k++) {
+                const PbBackupReadResponse *m =
+                    read_rows(&r, PB(BackupReadRequest, .id = begun->id,
+                                     .store = begun->parts[i]->store, .region = k));
+                CHECK_EQ(pb_status(m->status, NULL), ERR_OK);
+            }
+    }
+    CHECK_EQ(changes, ROUNDS * KEYS);
+    finish(&r);
+}
