@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/container.h"
 #include "base/duration.h"
@@ -45,6 +46,7 @@ void script_waiting_task_start(struct script_waiting_task *t, struct script_host
 {
     t->began = env_now(host->env);
     t->caller.host = host;
+    t->caller.is_on_admin_lane = true;
     t->caller.stop = &t->task.stop;
     script_task_start(&t->task, host, /* lane */ NULL, /* deadline_ms */ 0);
     t->task.deadline.fire = watch_task;
@@ -157,7 +159,11 @@ struct script_verb *script_verb_start(
     struct script_verb *work = must_calloc(1, sizeof *work);
     must_append(&work->verb, verb);
     must_append(&work->arguments_json, arguments_json);
-    work->sources = replaces_policy(verb) ? NULL : script_sources_retain(host->active->sources);
+    /* A copy of the shipped scripts, with its digest, takes longer than most verbs. */
+    bool are_shipped = strcmp(script_sources_origin(host->active->sources), "embedded") == 0 &&
+                       host->lua_dir == NULL;
+    if (are_shipped || !replaces_policy(verb))
+        work->sources = script_sources_retain(host->active->sources);
     work->module = replaces_policy(verb) ? "lib.shipped_call" : "admin";
     work->run.caller.waits_until = waits_until;
     work->run.caller.needs_place = true;

@@ -283,6 +283,7 @@ err_t script_api_call(struct script_caller *caller, const char *name, struct val
     call->job.done = handle_call;
     /* true in simulations, which have no other thread */
     bool on_the_loop = host->loop_mark == script_host_thread();
+    bool can_wait = !on_the_loop || caller->is_on_admin_lane;
     env_lock_enter(host->lock);
     list_push_back(&host->calls, &call->link);
     env_lock_leave(host->lock);
@@ -291,7 +292,7 @@ err_t script_api_call(struct script_caller *caller, const char *name, struct val
     else
         env_post(host->env, &call->job);
     env_lock_enter(host->lock);
-    while (!on_the_loop && !call->answered && !stopped(caller))
+    while (can_wait && !call->answered && !stopped(caller))
         /* the timeout is only a safety net: a reply or a cancellation wakes this thread earlier */
         env_lock_wait(host->lock, /* 100 ms */ 100000000);
     bool answered = call->answered;
@@ -300,7 +301,7 @@ err_t script_api_call(struct script_caller *caller, const char *name, struct val
         unlink_call(call);
     env_lock_leave(host->lock);
     if (!answered)
-        return on_the_loop
+        return !can_wait
                    ? err_set(e, ERR_UNIMPLEMENTED,
                              "%s: the call is asynchronous, and this script cannot wait for it",
                              name)

@@ -30,13 +30,14 @@ struct script_caller {
     bool may_have_changed; /* see script_call_note_change(); only for the loop thread */
     /* Its thread is shared with other verbs, so it needs one of the host's `sleepers` to sleep. */
     bool needs_place, has_place;
+    bool is_on_admin_lane; /* which can wait for a reply in a simulation too */
 };
 
 /* Sends a request and waits for the reply. Takes ownership of `arguments` (a map, or NULL). On ERR_OK the caller frees
  * `*ret`, which may be NULL.
  *
- * Must not be called on the loop thread, except in a simulation. A simulation has only one thread and cannot wait, so
- * the result is ERR_UNAVAILABLE unless the node replies at once. */
+ * Must not be called on the loop thread, except in a simulation. There only a verb can wait. Other scripts get
+ * ERR_UNIMPLEMENTED unless the node replies at once. */
 err_t script_api_call(struct script_caller *caller, const char *name, struct value *arguments,
                       struct value **ret, struct err *e);
 /* Returns the code for the client of a script that has ended with `rc`. If that is another one, appends the reason to
