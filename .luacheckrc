@@ -13,6 +13,7 @@ files['examples/apps/*/spec'] = { std = 'luajit+busted' }
 files['examples/placement/spec'] = { std = 'luajit+busted' }
 files['examples/operations/spec'] = { std = 'luajit+busted' }
 files['cli/policy_template/spec'] = { std = '+busted' }
+files['sim/cluster/program'] = { read_globals = { 'u64' } }
 files['sim/apps/procedures'] = { read_globals = { 'json', 'msgpack', 'i64' } }
 files['spec'] = { std = '+busted', read_globals = sandbox }
 files['spec/helper.lua'] = { globals = sandbox }

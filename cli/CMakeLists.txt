@@ -10,7 +10,7 @@ add_layer(cli USES base model sharing import eventual txn assert backup recover 
           repository/mechanisms.c repository/repository.c repository/sealed.c repository/transfer.c repository/watchdog.c backup/backup_live.c
           backup/backup_fetch.c backup/backup_moment.c backup/restore_write.c repository/changes.c
           repository/standby_changes.c
-  TESTS backup/backup_create_test.c backup/restore_rows_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c)
+  TESTS backup/backup_create_test.c backup/restore_rows_test.c date_test.c text_test.c show_test.c data/input_test.c data/jsonl_test.c new_file_test.c progress_test.c run_test.c sim_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 target_link_options(cli_new_file_test PRIVATE -Wl,--wrap=fsync)
 target_include_directories(cli_backup_restore_rows_test PRIVATE ${PROJECT_SOURCE_DIR}/client/testing)

@@ -134,6 +134,7 @@ static int run_sim(struct cli *cli, int argc, char **argv)
         return cli_usage(cli,
                          "there is no side load \"%s\"; flotilla sim --short prints their names",
                          plan.first.load);
+    plan.first.program = cli_main_on;
     plan.first.seed = seed;
     plan.first.is_short = cli_given(cli, "short") != NULL;
     if (plan.first.is_short && seconds == 0 && cli_given(cli, "minutes") == NULL)

@@ -31,6 +31,7 @@ kinds=(
     '1 --short --load quotas --no-shrink'
     '1 --short --load switchover --no-shrink'
     '1 --short --load changes --no-shrink'
+    '1 --short --load changes --nodes 5 --joiners 1 --no-shrink'
     '4 --storm'
     '2 --minutes 2 --no-shrink'
     '1 --minutes 2 --nodes 5 --joiners 2 --no-shrink'

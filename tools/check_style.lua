@@ -384,7 +384,7 @@ local function check_mutation_list(file)
   if not file.path:match('^sim/.*/mutations%.txt$') then return end
   for n, line in lines(file.text) do
     local layer, name = line:match('^([%w_]+)/([%w_]+)')
-    local pattern = layer == 'client' and '%s/mutations/%s.txt' or 'runtime/%s/mutations/%s.txt'
+    local pattern = (layer == 'client' or layer == 'cli') and '%s/mutations/%s.txt' or 'runtime/%s/mutations/%s.txt'
     if layer and not read(pattern:format(layer, name)) then bad(file.path, n, 'names no mutation') end
   end
 end

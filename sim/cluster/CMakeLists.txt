@@ -4,6 +4,7 @@ add_layer(sim_cluster USES assert backup recover base model sharing env fields p
   FACE caller.h faults/disaster.h loads/side.h seeds.h run.h faults/nemesis.h faults/admin.h replicas.h loads/workload.h cluster.h client.h values.h program_host.h
   SOURCES client.c library.c message.c cluster.c first_config.c lost_changes.c loads/workload.c loads/record.c loads/oracle.c faults/admin.c faults/nemesis.c faults/nemesis_kinds.c replicas.c run.c seeds.c
           loads/bank.c caller.c command.c faults/disaster.c faults/disaster_rows.c loads/rule_model.c values.c
+          files.c program.c program_calls.c loads/chain.c loads/site.c
           loads/side.c loads/side_apps.c loads/side_lua.c loads/side_assertions.c loads/side_backup.c loads/side_batches.c loads/side_calls.c loads/side_changes.c loads/side_cut.c loads/side_drops.c loads/side_edges.c loads/side_eventual.c loads/side_greedy.c loads/side_http.c loads/side_library.c loads/side_links.c loads/side_policy.c loads/side_redis.c loads/side_rules.c loads/side_settings.c loads/side_solo.c loads/side_sweeps.c loads/side_txn.c loads/side_users.c loads/side_waits.c
           loads/side_quotas.c loads/side_residency.c loads/side_switchover.c loads/side_tours.c loads/tour_assertions.c loads/tour_keys.c loads/tour_txn.c
   LINKS PkgConfig::luajit
@@ -12,6 +13,7 @@ add_layer(sim_cluster USES assert backup recover base model sharing env fields p
 file(GLOB_RECURSE lua_loads RELATIVE ${CMAKE_SOURCE_DIR} CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/sim/redis/*.lua
   ${CMAKE_SOURCE_DIR}/sim/apps/*.lua)
 embed_files(layer_sim_cluster side_lua_files ${CMAKE_SOURCE_DIR} ${lua_loads} client/lua/flotilla/msgpack.lua lua/app/keys.lua)
+embed_files(layer_sim_cluster sim_program_scripts ${CMAKE_CURRENT_SOURCE_DIR}/program posix.lua reader.lua)
 target_link_options(sim_cluster_codecs_test PRIVATE -Wl,--wrap=net_peers_call)
 # loads_test is not among them, so that the lane dev has the random workload with sanitizers.
 foreach(subject assertions assertions_load backup eventual eventual_load eventual_read hashed merge placement policy queries

@@ -98,12 +98,6 @@ static bool has_quotas(const struct run_plan *plan)
     return plan->load != NULL ? side_kind_named(plan->load) == SIDE_QUOTAS : plan->seed % 31 == 29;
 }
 
-static bool has_scripts(const struct run_plan *plan)
-{
-    return plan->seed % 19 >= 17 || has_residency(plan) ||
-           (plan->load != NULL && has_quotas(plan) && plan->seed % 4 == 3);
-}
-
 static bool has_greedy_tenant(const struct run_plan *plan)
 {
     return plan->load != NULL ? side_kind_named(plan->load) == SIDE_GREEDY || has_quotas(plan)
@@ -113,7 +107,7 @@ static bool has_greedy_tenant(const struct run_plan *plan)
 static bool has_switchovers(const struct run_plan *plan)
 {
     return plan->load != NULL ? side_kind_named(plan->load) == SIDE_SWITCHOVER
-                              : plan->seed % 31 == 26;
+                              : plan->seed % 31 == 26 && plan->program != NULL;
 }
 
 /* The load `changes` finalizes it. */
@@ -127,6 +121,21 @@ static bool has_upgrade(const struct run_plan *plan)
     return is_about_changes(plan) && plan->seed % 5 == 2;
 }
 
+static bool has_scripts(const struct run_plan *plan)
+{
+    return plan->seed % 19 >= 17 || has_residency(plan) || has_switchovers(plan) ||
+           is_about_changes(plan) ||
+           (plan->load != NULL && has_quotas(plan) && plan->seed % 4 == 3);
+}
+
+/* The commands of continuous backup call verbs, which need the scripts. */
+static bool has_changes(const struct run_plan *plan)
+{
+    return is_about_changes(plan) || has_switchovers(plan) ||
+           (plan->program != NULL && plan->load == NULL && has_scripts(plan) &&
+            !has_residency(plan));
+}
+
 /* Creates the side loads, and splits their namespaces into some regions. */
 static void add_side_loads(struct run *r, struct prng prng)
 {
@@ -136,8 +145,6 @@ static void add_side_loads(struct run *r, struct prng prng)
     r->side = side_loads_new(r->cluster, prng_u64(&prng), pace);
     if (r->plan->load != NULL)
         side_loads_keep_only(r->side, side_kind_named(r->plan->load));
-    if (is_about_changes(r->plan))
-        side_loads_add_changes(r->side);
     if (has_greedy_tenant(r->plan))
         side_loads_add_greedy(r->side);
     if (has_quotas(r->plan))
@@ -146,6 +153,8 @@ static void add_side_loads(struct run *r, struct prng prng)
         side_loads_add_switchover(r->side);
     if (has_residency(r->plan))
         side_loads_add_residency(r->side);
+    if (has_changes(r->plan))
+        side_loads_add_changes(r->side, r->plan->program);
     /* a rule may leave a region one voter; the policies publish their own table of rules */
     if (has_damage(r->plan) || has_scripts(r->plan))
         side_loads_leave_out(r->side, SIDE_RULES);
@@ -244,6 +253,8 @@ static void set_up(struct run *r)
             !has_pauses(r->plan) || r->plan->keeps_leases;
         if (has_greedy_tenant(r->plan) && config.random_limits)
             side_greedy_limit(sim_cluster_node_config(r->cluster, i), prng_fork(&prng, 3 + i));
+        if (r->plan->seed / 2 % 4 != 0) /* small limits would excuse most gaps */
+            sim_cluster_node_config(r->cluster, i)->backup.disk_bytes = 0;
         if (sim_cluster_start(r->cluster, i, &e) != ERR_OK)
             fail(r, "n%u did not start at first: %s", i + 1, e.msg);
     }
@@ -479,6 +490,7 @@ static void collect(struct run *r)
     ret->swarm = nemesis_swarm(r->nemesis);
     workload_counts(r->load, &ret->ops);
     side_loads_counts(r->side, ret->side);
+    ret->changes = side_loads_changes_counts(r->side);
     ret->disturbed_commits = side_loads_tracker(r->side)->disturbed_commits;
     ret->unchecked = side_loads_tracker(r->side)->unchecked;
     nemesis_counts(r->nemesis, ret->faults);

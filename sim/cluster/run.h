@@ -30,6 +30,8 @@ struct run_plan {
     bool is_short; /* it has only some side loads, and many brief attacks that are aimed at them */
     const char *load;  /* the name of its only side load; NULL: the seed chooses them */
     bool keeps_leases; /* although machines are paused: shows that the checks notice old values */
+    /* Runs commands of `flotilla`. NULL: the run has neither the load `changes` nor `switchover`. */
+    program_main *program;
     struct nemesis_plan faults;
 };
 
@@ -45,6 +47,7 @@ struct run_result {
     struct workload_counts ops;
     uint64_t side[SIDE_KINDS];  /* checked results of each side load */
     uint64_t disturbed_commits; /* as in sim_txn/tracker.h */
+    struct side_changes_counts changes;
     struct sim_mark_counts marks;
     struct unchecked unchecked;
     struct disaster_counts disaster;

@@ -216,6 +216,12 @@ static void print_side_loads(const struct run_result *r, FILE *out)
         fprintf(out, " %s %" PRIu64, side_kind_name(kind), r->side[kind]);
     fprintf(out, "\n  commits that meet a fault or a region change %" PRIu64 "\n",
             r->disturbed_commits);
+    if (r->changes.rounds > 0)
+        fprintf(out,
+                "  changes rounds %" PRIu64 " armed %" PRIu64 " gaps %" PRIu64 " standbys %" PRIu64
+                " restores %" PRIu64 "\n",
+                r->changes.rounds, r->changes.armed_rounds, r->changes.gaps, r->changes.standbys,
+                r->changes.restores);
     sim_marks_print(&r->marks, out);
 }
 
@@ -291,6 +297,7 @@ static void sum_add(struct sum *s, const struct run_result *r)
     add_counts((uint64_t *)&s->all.unchecked, (const uint64_t *)&r->unchecked, sizeof r->unchecked);
     add_counts(s->all.side, r->side, sizeof r->side);
     add_counts(s->all.marks.fired, r->marks.fired, sizeof r->marks);
+    add_counts(&s->all.changes.rounds, &r->changes.rounds, sizeof r->changes);
     add_counts(s->all.faults, r->faults, sizeof r->faults);
     s->all.virtual_ns += r->virtual_ns;
     s->all.disturbed_commits += r->disturbed_commits;

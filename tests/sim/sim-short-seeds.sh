@@ -11,7 +11,8 @@ simulate --seeds 8
 simulate --load tours --seeds 8
 simulate --load greedy --seeds 6
 simulate --load quotas --seeds 6
-simulate --load switchover --seeds 6
-simulate --load changes --seeds 3
+simulate --load switchover --seeds 4
+simulate --load changes --seeds 4
+simulate --load changes --nodes 4 --seeds 2
 simulate --storm --seeds 30
 exit $failed

@@ -186,6 +186,24 @@ static bool write_namespace(struct sim_cluster *c, struct bytes body)
     return w.rc == ERR_OK;
 }
 
+const char *side_namespace_name(uint32_t id)
+{
+    static const char *const names[SIDE_NS_LAST + 1] = {
+        [SIDE_NS_HASH] = "side2",
+        [SIDE_NS_BATCHES] = "side3",
+        [SIDE_NS_EVENTUAL] = "side4",
+        [SIDE_NS_ASSERTIONS] = "side5",
+        [SIDE_NS_SOLO] = "side6",
+        [SIDE_NS_TXN] = "side7",
+        [SIDE_NS_REDIS] = "redis",
+        [SIDE_NS_APPS] = "apps",
+        [SIDE_NS_BANK] = "bank",
+        [SIDE_NS_HTTP_RECORDS] = "http-idempotency-records",
+        [SIDE_NS_HTTP_POINTERS] = "http-idempotency",
+    };
+    return names[id];
+}
+
 bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring)
 {
     char hashed[64], assertions[16], txn[16], redis[16];
@@ -210,13 +228,6 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
         [SIDE_NS_HTTP_RECORDS] = txn,
         [SIDE_NS_HTTP_POINTERS] = txn,
     };
-    static const char *const names[SIDE_NS_LAST + 1] = {
-        [SIDE_NS_REDIS] = "redis",
-        [SIDE_NS_APPS] = "apps",
-        [SIDE_NS_BANK] = "bank",
-        [SIDE_NS_HTTP_RECORDS] = "http-idempotency-records",
-        [SIDE_NS_HTTP_POINTERS] = "http-idempotency",
-    };
     bool ok = true;
     sim_cluster_run(c,
                     5 * SECOND); /* the stores elect a leader, and agree on the cluster's version */
@@ -224,7 +235,7 @@ bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, b
         struct buf body = { 0 };
         char numbered[16];
         snprintf(numbered, sizeof numbered, "side%u", id);
-        const char *name = restoring || names[id] == NULL ? numbered : names[id];
+        const char *name = restoring ? numbered : side_namespace_name(id);
         PB_ENCODE(&body, PB(Namespace, .id = id, .name = PB_TEXT(name), .mode = PB_TEXT(modes[id]),
                             .restoring = restoring));
         for (int tries = 0; !(ok = write_namespace(c, buf_bytes(&body))) && tries < 30; tries++)
@@ -335,7 +346,7 @@ static void choose_loads(struct side_loads *s, struct prng *prng)
     }
     s->subjects = 1u << subjects[prng_below(prng, sizeof subjects / sizeof *subjects)];
     s->subjects |= 1u << seconds[prng_below(prng, sizeof seconds / sizeof *seconds)];
-    s->subjects |= prng_chance(prng, 1, 2) ? 1u << SIDE_BACKUPS | 1u << SIDE_CHANGES : 0;
+    s->subjects |= prng_chance(prng, 1, 2) ? 1u << SIDE_BACKUPS : 0;
     s->absent &= ~(s->subjects | 1u << SIDE_SWEEPS); /* that one checks the tracker */
     s->has_calls = true;
     s->retention_s = 1u << prng_below(prng, 3); /* the run ends when the tombstones are gone */
@@ -370,8 +381,8 @@ struct side_loads *side_loads_new(struct sim_cluster *c, uint64_t seed, enum sid
     if (s->is_short)
         choose_loads(s, &prng);
     s->absent |= 1u << SIDE_TOURS; /* drops and backups must know all namespaces */
-    s->absent |=
-        1u << SIDE_GREEDY | 1u << SIDE_SWITCHOVER | 1u << SIDE_QUOTAS | 1u << SIDE_RESIDENCY;
+    s->absent |= 1u << SIDE_CHANGES | 1u << SIDE_GREEDY | 1u << SIDE_SWITCHOVER |
+                 1u << SIDE_QUOTAS | 1u << SIDE_RESIDENCY;
     s->history_s = prng_chance(&prng, 2, 3) ? (uint32_t)prng_range(&prng, 1, s->retention_s) : 0;
     s->merges = prng_chance(&prng, 1, 3);
     s->bank = bank_new();
@@ -388,8 +399,13 @@ void side_loads_keep_only(struct side_loads *s, enum side_kind kind)
     s->absent = ~(1u << kind | 1u << SIDE_SWEEPS | (uint32_t)reads_txn << SIDE_TXN);
     if (s->loads[kind]->ops->check_restored != NULL)
         s->absent &= ~(1u << SIDE_BACKUPS);
-    if (kind == SIDE_CHANGES) /* it writes nothing itself */
-        s->absent &= ~(1u << SIDE_BACKUPS | 1u << SIDE_TXN | 1u << SIDE_CALLS);
+    if (kind == SIDE_CHANGES) { /* it writes nothing itself */
+        static const enum side_kind writers[] = { SIDE_BATCHES, SIDE_EVENTUAL, SIDE_ASSERTIONS,
+                                                  SIDE_DROPS,   SIDE_SOLO,     SIDE_APPS,
+                                                  SIDE_HTTP,    SIDE_REDIS };
+        uint64_t writer = prng_below(&s->loads[kind]->prng, sizeof writers / sizeof *writers);
+        s->absent &= ~(1u << SIDE_TXN | 1u << SIDE_CALLS | 1u << writers[writer]);
+    }
     s->subjects = (uint32_t)s->is_short << kind;
     s->has_calls = s->is_alone = true;
 }
@@ -464,6 +480,11 @@ void side_loads_counts(const struct side_loads *s, uint64_t ret[SIDE_KINDS])
 {
     for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
         ret[kind] = s->loads[kind]->checked;
+}
+
+struct side_changes_counts side_loads_changes_counts(const struct side_loads *s)
+{
+    return s->continuous;
 }
 
 void side_loads_free(struct side_loads *s)

@@ -22,15 +22,16 @@
  *   snapshots    each is a state of the serial order; a key's history has exactly its changes  side_txn.c
  *   redis        a serial run of all commands on a model of Redis gives the same replies       side_redis.c
  *   tours        libflotilla, with random options, gives exactly the results of a model        side_tours.c
- *   changes      a backup and the changes since give each later moment, also in a standby      side_changes.c
+ *   changes      `backup follow` leaves no gap; a standby and a restore have the right rows    side_changes.c
  *   greedy       a tenant that fills all pools stops no other; a refused write has no effect   side_greedy.c
- *   switchover   after a stop of writes, nothing is acknowledged above the stores' barrier     side_switchover.c
+ *   switchover   after `backup stop-writes`, nothing is acknowledged above its barrier         side_switchover.c
  *   quotas       rates hold, a full namespace only shrinks, and no limit is lost               side_quotas.c
  *   residency    no value that a hard rule covers is ever on the disk of a forbidden store     side_residency.c
  *
  * Each load pauses, sends some requests to random nodes, checks the responses, and pauses again. */
 #pragma once
 
+#include "sim_cluster/program_host.h"
 #include "sim_cluster/workload.h"
 
 /* The ids of the namespaces that side_loads_new() creates. */
@@ -72,7 +73,7 @@ enum side_kind {
     SIDE_SNAPSHOTS,
     SIDE_REDIS,
     SIDE_TOURS,
-    SIDE_CHANGES,
+    SIDE_CHANGES,    /* only after side_loads_add_changes() */
     SIDE_GREEDY,     /* only after side_loads_add_greedy() */
     SIDE_SWITCHOVER, /* only after side_loads_add_switchover() */
     SIDE_QUOTAS,     /* only after side_loads_add_quotas() */
@@ -88,6 +89,14 @@ enum side_pace {
     SIDE_SHORT, /* as SIDE_DENSE, but with a random subset of the loads, and brief bursts */
 };
 
+/* What the load `changes` has checked. */
+struct side_changes_counts {
+    uint64_t rounds;       /* spans that `backup follow` has asked for while the faults went on */
+    uint64_t armed_rounds; /* of these, those in which no store had an excuse for a gap */
+    uint64_t gaps;
+    uint64_t standbys, restores; /* whose rows were compared */
+};
+
 struct side_loads;
 struct tracker;
 /* Runs the cluster until it has the namespaces. SIDE_NS_HASH is for the workload. */
@@ -98,8 +107,8 @@ void side_loads_leave_out(struct side_loads *s, enum side_kind kind);
 void side_loads_add_greedy(struct side_loads *s);     /* in place of SIDE_APPS */
 void side_loads_add_switchover(struct side_loads *s); /* with the loads that can bear it */
 void side_loads_add_quotas(struct side_loads *s);     /* after side_loads_add_greedy() */
-/* After side_loads_keep_only(): mostly registers the repository before the faults. It runs the cluster. */
-void side_loads_add_changes(struct side_loads *s);
+/* After the others, of which the switchover needs it. The nodes must have scripts. It runs the cluster. */
+void side_loads_add_changes(struct side_loads *s, program_main *program);
 /* In place of all other loads. The nodes must have scripts. It runs the cluster. */
 void side_loads_add_residency(struct side_loads *s);
 /* Gives a node, before it starts, pools that this load can fill. */
@@ -130,6 +139,7 @@ void side_loads_cut_links(struct side_loads *s);
 const char *side_loads_error(const struct side_loads *s);
 /* Returns how many results of each load were checked. */
 void side_loads_counts(const struct side_loads *s, uint64_t ret[SIDE_KINDS]);
+struct side_changes_counts side_loads_changes_counts(const struct side_loads *s);
 /* Returns an encoded key at which a region of one of the namespaces may be split. It is stored in `room`. */
 struct bytes side_split_key(const struct side_loads *s, struct prng *prng, uint8_t room[16]);
 /* Call it before the cluster is freed. It runs the cluster for a moment. */

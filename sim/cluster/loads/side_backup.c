@@ -245,12 +245,12 @@ bool side_restore(struct side_loads *s, struct sim_cluster *c, struct bytes rows
     return ok && side_insist(&b.load, end_restore, 0);
 }
 
-bool side_read_rows(struct side_loads *s, struct sim_cluster *c, struct buf *ret)
+bool side_read_rows(struct side_loads *s, struct sim_cluster *c, struct side_backup *ret)
 {
     struct backups b = { .load = *s->loads[SIDE_BACKUPS], .is_copy = true };
     b.load.cluster = c;
     bool ok = side_insist(&b.load, begin, 0);
-    *ret = b.backup.rows;
+    *ret = b.backup;
     buf_free(&b.parts);
     return ok;
 }

@@ -1,62 +1,69 @@
-/* Follows the changes while the faults go on, as `flotilla backup follow` does (docs/internals/changes.md).
+/* Runs `flotilla backup follow` and `backup run` while the faults go on (docs/internals/changes.md). They are killed,
+ * suspended and sent SIGTERM, and their storage fails.
  *
- *   ChangesPlan --> ChangesRead, for each part       any error drops the span; lost changes begin a new chain
+ *   backup follow --> files --+--> program/reader.lua --> chain.h: are these the changes that the cluster has made?
+ *                             '--> restore --follow, --promote, --at --> site.h: are these the rows of that time?
  *
- * 1. A backup and the changes up to the next one have exactly the rows of that. No change of a transaction is missing.
- * 2. A random stamp between them is a moment: the other loads check it like a backup, and side_sweeps.c restores it.
- * 3. The steps of each attempt, and the reads of each transaction, are in the order of their stamps.
- * 4. A standby gets the rows of the last moment, although old requests arrive again, and serves none of them.
- * 5. After the faults the follower reaches the present.
- * 6. A registered repository gets no gap, also after a long absence, except in a span in which a store has met a
- *    limit or lost data. Nor does any other store drop a change that the repository lacks.
- * 7. When all repositories are retired, the stores free the space of their changes. */
+ * 1. The repository gets no gap, also after a long absence. The only excuse is a store that has met a limit or lost
+ *    data in that span, or did not know the repository yet, while no other store has all changes of the span. No store
+ *    drops a change that the repository lacks without such a cause.
+ * 2. The process tells the cluster of no change that the repository lacks.
+ * 3. After the faults the repository and the standby reach the present, and SIGTERM ends the process cleanly.
+ * 4. When all repositories are retired, the stores free the space of their changes. */
 #include "side_int.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
+#include <time.h>
 
-#include "backup/change.h"
 #include "base/hlc.h"
-#include "model/late_slots.h"
-#include "base/map.h"
 #include "base/must.h"
+#include "base/u64.h"
 #include "command.h"
-#include "decode/message.h"
-#include "fields/kvrpc.h"
 #include "lost_changes.h"
-#include "proto/backuppb.h"
 #include "region/change_log.h"
-#include "storage/command.h"
-#include "txn/row.h"
+#include "region/region.h"
+#include "sim_storm/limits.h"
+#include "site.h"
 
-#define CHANGES_PATH "/store/changes"
-enum { LOST_ROUNDS = 4, REQUEST_BYTES = 32 << 10 };
-enum { OWN_REPOSITORY = 1, LAST_REPOSITORY = 3 };
+#define CHANGES_PATH     "/store/changes"
+#define OTHER_REPOSITORY SIM_PROGRAM_ROOT "other"
+#define BACKUP_KEY       SIM_PROGRAM_ROOT "backup.key"
+
+enum { SIGNAL_STEPS = 1500, WAKE_MS = 3600000 };
+static const uint64_t tick_ns = 100 * MS, catch_up_timeout_ns = 240 * SECOND;
+
+/* A process that runs as a service. */
+struct follower {
+    struct sim_program *program;
+    uint64_t start_at; /* true time, if it does not run */
+};
 
 struct changes {
     struct side_load load;
-    bool has_chain;
-    /* The first report to the PD leader that has not failed. Once it has ended, the repository's record is durable. */
-    struct sim_command *report;
-    bool
-        is_protected; /* all stores have known the repository, and had the changes that it lacked */
-    bool is_unregistered; /* like a process that does not reach the PD leader */
-    uint64_t away_until;  /* true time */
-    bool is_last;         /* the other loads have finished */
-    uint64_t start, reach;
-    uint64_t reported;  /* the highest `reach` that was sent to the PD leader */
-    uint64_t present;   /* as in the last plan */
-    uint64_t to;        /* of the span that is being read */
-    unsigned lost;      /* rounds in a row */
-    struct buf chain;   /* the changes from `start` to `reach` */
-    size_t whole;       /* bytes of it without the span that is being read */
-    struct arena arena; /* of `plan` */
-    PbChangesPlanResponse *plan;
-    size_t part;
-    struct side_backup base,
-        next; /* backups in the chain; stamp 0: none. The chain has not reached `next` yet */
-    struct buf request; /* to the standby */
-    uint64_t seq;
+    struct sim_files files;
+    struct sim_runner runner; /* `main` NULL: the load has not begun */
+    struct env_timer timer;
+    uint64_t faults_until; /* true time */
+    uint64_t busy_ms;      /* about the same, since 1970 */
+    bool rests; /* the commands are suspended from the end of the faults until the final checks */
+    struct follower own, other; /* the second has a repository of its own, which is not checked */
+    struct sim_program *backup, *reader;
+    struct value unread; /* the paths of new change files */
+    size_t read;         /* of these */
+    struct chain chain;
+    bool restores;     /* at the end, into a new site */
+    struct site *site; /* NULL: none */
+    bool is_abandoned; /* the standby's command is not started again */
+
+    uint64_t reported;  /* the process has let the stores drop the changes up to here */
+    bool is_registered; /* the cluster has saved such a report */
+    /* A bit for each store that has known the repository, and had the changes that it lacked. */
+    uint32_t keeping;
+    uint64_t made;       /* the stamp of the last backup that was uploaded */
+    uint64_t good;       /* that of the last one with a manifest */
+    uint64_t restorable; /* that of an early good one in the chain; below chain.start: none */
+    bool has_incomplete_backup;
+    bool has_wrong_times; /* a file's times are not those of its stamps */
 };
 
 static struct changes *changes_of(struct side_load *load)
@@ -64,441 +71,292 @@ static struct changes *changes_of(struct side_load *load)
     return container_of(load, struct changes, load);
 }
 
-/* ---- Moments ------------------------------------------------------------------------------------------------- */
-
-/* A backup has the rows of late slots under the keys of their base. Other namespaces come and go. */
-static void put_as_in_backup(const struct changes *c, struct buf *to, struct backup_change change)
+static uint64_t now_of(const struct changes *c)
 {
-    uint8_t key[BACKUP_KEY_MAX];
-    struct bytes *k = &change.row.key;
-    if (change.row.ns == SIDE_NS_ASSERTIONS && c->load.all->slots.bits == 0 &&
-        !backup_is_setting(&change.row) && k->data[SLOTS_NUMBER_SIZE] > LATE_SLOTS_MARK) {
-        memcpy(key, k->data + 1, k->len - 1);
-        memcpy(key, k->data, SLOTS_NUMBER_SIZE);
-        *k = bytes_from(key, k->len - 1);
-    }
-    if (change.row.ns <= SIDE_NS_LAST)
-        backup_change_put(to, &change);
+    return sim_cluster_now(c->load.cluster);
 }
 
-/* Appends the rows of a moment, as `flotilla restore --at` finds them. */
-static void rows_at(struct changes *c, const struct side_backup *base, uint64_t stamp,
-                    struct buf *ret)
+static bool has_backup(const struct changes *c)
 {
-    struct backup_keys seen = { 0 };
-    struct buf latest = { 0 };
-    struct backup_change change;
-    if (!backup_changes_latest(&seen, bytes_from(c->chain.data, c->whole), base->stamp, stamp,
-                               &latest))
-        side_fail(&c->load, "a store has sent malformed changes");
-    for (struct bytes in = buf_bytes(&latest); backup_change_take(&in, &change);)
-        if (!backup_row_is_absent(&change.row))
-            must(backup_row_put(ret, &change.row));
-    for (struct bytes in = buf_bytes(&base->rows); backup_row_take(&in, &change.row);)
-        if (!backup_keys_has(&seen, &change.row))
-            must(backup_row_put(ret, &change.row));
-    backup_keys_free(&seen);
-    buf_free(&latest);
+    return c->chain.start != 0 && c->restorable >= c->chain.start;
 }
 
-/* Fails if `rows` has a row that `others` lacks. */
-static void check_subset(struct changes *c, struct bytes rows, struct bytes others,
-                         const char *what)
-{
-    struct map all;
-    struct backup_row row;
-    map_init(&all, /* seed */ 1);
-    for (struct bytes from = others; backup_row_take(&others, &row); from = others)
-        must(map_put(&all, bytes_from(from.data, from.len - others.len), c, NULL));
-    for (struct bytes from = rows; backup_row_take(&rows, &row); from = rows)
-        if (map_get(&all, bytes_from(from.data, from.len - rows.len)) == NULL)
-            side_fail(&c->load, "%s: kind %d, namespace %u, key \"%.*s\", version %" PRIu64, what,
-                      row.kind, row.ns, (int)row.key.len, (const char *)row.key.data, row.version);
-    map_free(&all);
-}
-
-/* Prefers a stamp at which a transaction has changed its keys. */
-static uint64_t random_moment(struct changes *c, uint64_t from, uint64_t to)
-{
-    struct backup_change change;
-    uint64_t stamp = prng_range(&c->load.prng, from, to), count = 0;
-    for (struct bytes in = bytes_from(c->chain.data, c->whole); backup_change_take(&in, &change);)
-        if (change.row.ns == SIDE_NS_TXN && change.stamp > from && change.stamp <= to &&
-            prng_chance(&c->load.prng, 1, ++count))
-            stamp = change.stamp;
-    return stamp;
-}
-
-static void check_moment(struct changes *c, uint64_t from, uint64_t to)
-{
-    struct side_loads *all = c->load.all;
-    struct side_backup moment = { .stamp = random_moment(c, from, to), .began = c->base.began };
-    rows_at(c, &c->base, moment.stamp, &moment.rows);
-    workload_check_backup(all->workload, buf_bytes(&moment.rows), moment.stamp, /* called */ 0);
-    for (unsigned kind = 0; kind < SIDE_KINDS; kind++)
-        if (kind != SIDE_CHANGES && all->loads[kind]->ops->check_backup != NULL)
-            all->loads[kind]->ops->check_backup(all->loads[kind], &moment);
-    buf_free(&moment.rows);
-}
-
-static void check_next_backup(struct changes *c)
-{
-    struct buf rows = { 0 };
-    if (c->next.stamp == 0 || c->next.stamp > c->reach)
-        return;
-    rows_at(c, &c->base, c->next.stamp, &rows);
-    check_subset(c, buf_bytes(&rows), buf_bytes(&c->next.rows), "a moment has a wrong row");
-    check_subset(c, buf_bytes(&c->next.rows), buf_bytes(&rows), "a moment lacks a row");
-    buf_free(&rows);
-    buf_free(&c->next.rows);
-    c->next.stamp = 0;
-}
-
-static void keep_backup(struct side_load *load, const struct side_backup *backup)
-{
-    struct changes *c = changes_of(load);
-    struct side_backup *kept = c->base.stamp == 0 ? &c->base : &c->next;
-    struct backup_row row;
-    if (!c->has_chain || backup->stamp < c->start || kept->stamp != 0)
-        return;
-    *kept = (struct side_backup){ .stamp = backup->stamp, .began = backup->began };
-    for (struct bytes in = buf_bytes(&backup->rows); backup_row_take(&in, &row);)
-        if (row.ns <= SIDE_NS_LAST)
-            must(backup_row_put(&kept->rows, &row));
-}
-
-/* ---- The order of stamps ------------------------------------------------------------------------------------- */
-
-struct attempt {
-    uint64_t id;
-    uint64_t last_lock, decided, first_unlock, last_unlock, primary_unlock; /* stamps; 0: none */
-};
-
-struct locks {
-    struct map attempts;
-    struct map keys; /* namespace and key -> struct lock */
-    struct arena arena;
-};
-
-struct lock {
-    struct attempt *attempt; /* NULL: the key is not locked */
-    bool is_primary;
-};
-
-static uint64_t later(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
-static struct lock *lock_of(struct locks *l, const struct backup_row *row)
-{
-    uint8_t *name = must_have(arena_alloc(&l->arena, 1 + row->key.len));
-    name[0] = (uint8_t)row->ns;
-    memcpy(name + 1, row->key.data, row->key.len);
-    struct lock *lock = map_get(&l->keys, bytes_from(name, 1 + row->key.len));
-    if (lock == NULL) {
-        lock = must_have(arena_zalloc(&l->arena, 1, sizeof *lock));
-        must(map_put(&l->keys, bytes_from(name, 1 + row->key.len), lock, NULL));
-    }
-    return lock;
-}
-
-static void note_locks(struct locks *l, const struct backup_change *change)
-{
-    struct txn_row row = { 0 };
-    struct lock *lock = lock_of(l, &change->row);
-    struct attempt *a = lock->attempt;
-    (void)!txn_row_decode(change->row.version, change->row.value, &row);
-    if (a != NULL && a->id != row.lock.attempt) {
-        a->last_unlock = later(a->last_unlock, change->stamp);
-        if (a->first_unlock == 0 || change->stamp < a->first_unlock)
-            a->first_unlock = change->stamp;
-        a->primary_unlock = lock->is_primary ? change->stamp : a->primary_unlock;
-        lock->attempt = NULL;
-    }
-    if (lock->attempt == NULL && row.lock.attempt != 0) {
-        if ((a = map_get_u64(&l->attempts, row.lock.attempt)) == NULL) {
-            a = must_have(arena_zalloc(&l->arena, 1, sizeof *a));
-            must(map_put_u64(&l->attempts, a->id = row.lock.attempt, a, NULL));
-        }
-        a->last_lock = later(a->last_lock, change->stamp);
-        *lock = (struct lock){ a, bytes_equal(row.lock.primary, change->row.key) };
-    }
-    if (row.lock.commit != 0 && lock->attempt->decided == 0)
-        lock->attempt->decided = change->stamp;
-}
-
-/* No stamp may have a commit without all its locks, a finished key without the commit, or a locked key without the
- * primary's lock. */
-static void check_attempts(struct changes *c)
-{
-    struct locks l = { .arena.cap = SIZE_MAX };
-    struct backup_change change;
-    map_init(&l.attempts, /* seed */ 1);
-    map_init(&l.keys, /* seed */ 1);
-    for (struct bytes in = bytes_from(c->chain.data, c->whole); backup_change_take(&in, &change);)
-        if (change.row.ns >= SIDE_NS_SOLO && !backup_is_setting(&change.row) &&
-            !backup_row_is_raw(&change.row))
-            note_locks(&l, &change);
-    map_for_each(entry, &l.attempts) {
-        const struct attempt *a = entry->value;
-        if (a->decided != 0 &&
-            (a->last_lock > a->decided || (a->first_unlock != 0 && a->first_unlock < a->decided) ||
-             (a->primary_unlock != 0 && a->last_unlock > a->primary_unlock)))
-            side_fail(&c->load,
-                      "the steps of an attempt are out of order: locked at %" PRIu64
-                      ", decided %" PRIu64 ", finished %" PRIu64 " to %" PRIu64
-                      ", the primary %" PRIu64,
-                      a->last_lock, a->decided, a->first_unlock, a->last_unlock, a->primary_unlock);
-    }
-    map_free(&l.attempts);
-    map_free(&l.keys);
-    arena_free(&l.arena);
-}
-
-/* Returns the stamp from which reads may show a state. A stuck primary shows it before its FINISH. */
-static uint64_t readable_from(const struct tracker_key *k, size_t state)
-{
-    const struct tracker_state *s = &k->states[state];
-    return state > 0 && s[-1].locked != 0 && s->version < s->stamp ? s->version : s->stamp;
-}
-
-static void check_reads(struct changes *c)
-{
-    const struct tracker *tr = &c->load.all->tracker;
-    for (size_t i = 0; i < tr->count; i++) {
-        const struct tracker_request *q = &tr->requests[i];
-        for (unsigned key = 0; key < TRACKER_KEYS && q->stamp != 0 && tracker_has_written(q); key++)
-            if (q->seen[key] < tr->keys[key].count &&
-                readable_from(&tr->keys[key], q->seen[key]) > q->stamp)
-                side_fail(&c->load,
-                          "request %zu commits before the state of key %u that it has read", i,
-                          key);
-    }
-}
-
-/* Fails if the chain lacks a state that a replica has given to a key of the tracker. */
-static void check_states(struct changes *c)
-{
-    const struct tracker *tr = &c->load.all->tracker;
-    struct backup_change change;
-    for (unsigned key = 0; key < TRACKER_KEYS; key++) {
-        const struct tracker_key *k = &tr->keys[key];
-        const struct tracker_state *s = k->states, *end = k->states + k->count;
-        while (s < end && s->stamp <= c->start)
-            s++;
-        for (struct bytes in = bytes_from(c->chain.data, c->whole);
-             s < end && backup_change_take(&in, &change);)
-            while (s < end && s->stamp == change.stamp && change.row.ns == SIDE_NS_TXN &&
-                   bytes_equal(change.row.key, tracker_name(key)))
-                s++;
-        if (s < end && s->stamp <= c->reach)
-            side_fail(&c->load, "the change of key %u at %" PRIu64 " is missing", key, s->stamp);
-    }
-}
-
-/* ---- Following ----------------------------------------------------------------------------------------------- */
-
-static void end_chain(struct changes *c)
-{
-    check_states(c);
-    check_attempts(c);
-    buf_free(&c->base.rows);
-    buf_free(&c->next.rows);
-    c->base.stamp = c->next.stamp = c->whole = 0;
-    c->has_chain = false;
-}
-
-static struct storage *store_of(struct changes *c, unsigned node)
-{
-    return sim_cluster_is_up(c->load.cluster, node)
-               ? node_storage(sim_cluster_node(c->load.cluster, node))
-               : NULL;
-}
-
-/* Fails if a store has dropped changes without a cause, although other replicas may cover that. Returns true if a loss
- * touches the stamps above `reach`. Call it often, so that each loss gets an early stamp. */
-static bool check_losses(struct changes *c)
-{
-    struct sim_cluster *cluster = c->load.cluster;
-    uint64_t until = c->reported;
-    for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++) {
-        uint64_t lost = sim_cluster_lost_changes(cluster, i)->until;
-        uint64_t floor =
-            store_of(c, i) != NULL ? lost_changes_floor(sim_cluster_node(cluster, i)) : 0;
-        if (c->is_protected && floor > later(lost, c->reported))
-            side_fail(&c->load,
-                      "n%u has dropped its changes up to %" PRIu64
-                      ", and the repository has them only up to %" PRIu64,
-                      i + 1, floor, c->reported);
-        until = later(until, lost);
-    }
-    return c->reach < until;
-}
+/* ---- Gaps ---------------------------------------------------------------------------------------------------- */
 
 static bool keeps_for_repository(struct changes *c, struct node *node)
 {
     struct buf notes = { 0 };
-    uint64_t after = node != NULL ? region_change_log_kept_after(node_regions(node)) : 0;
-    bool keeps = after != 0 && after <= c->reach &&
-                 storage_changes_notes(node_storage(node), c->reach, &notes) <= c->reach &&
+    uint64_t after = region_change_log_kept_after(node_regions(node)), reach = c->chain.reach;
+    bool keeps = c->is_registered && after != 0 && after <= reach &&
+                 storage_changes_notes(node_storage(node), reach, &notes) <= reach &&
                  notes.len == 0;
     buf_free(&notes);
     return keeps;
 }
 
-/* Starts a command about a repository, and does not wait for it. NULL: there is no PD leader. */
-static struct sim_command *tell_pd(struct changes *c, const char *command, unsigned repository,
-                                   uint64_t keep_after)
+static bool is_protected(const struct changes *c)
 {
-    char id[16];
-    unsigned leader;
-    if (side_find_pd(c->load.cluster, &leader) == NULL)
-        return NULL;
-    struct value *arguments = value_new(VALUE_MAP);
-    snprintf(id, sizeof id, "%u", repository);
-    value_set_text(arguments, "id", id);
-    value_set_text(arguments, "repository", repository == OWN_REPOSITORY ? "sim" : id);
-    value_set_number(arguments, "time_ms", (double)hlc_physical(keep_after));
-    value_set_u64(arguments, "keep_after", keep_after);
-    return sim_command_start(c->load.cluster, leader, command, arguments);
+    return c->keeping == (1u << sim_cluster_config(c->load.cluster)->nodes) - 1;
 }
 
-static void report_progress(struct changes *c)
+/* Returns true if a store alone has all changes above the chain, so that the losses of others excuse nothing. */
+static bool has_all_changes(struct changes *c, unsigned i)
+{
+    struct node *node = sim_cluster_node(c->load.cluster, i);
+    const struct lost_changes *lost = sim_cluster_lost_changes(c->load.cluster, i);
+    struct region_info info = { .end = bytes_from("\0\0\0\0", 4) }; /* the lowest encoded key */
+    if (node == NULL || lost->until > c->chain.reach || lost->has_damaged_file ||
+        !(c->keeping >> i & 1) || !keeps_for_repository(c, node))
+        return false;
+    while (!info.end_unbounded)
+        if (region_info_at(node_regions(node), info.end, &info) != ERR_OK || info.broken)
+            return false;
+    return true;
+}
+
+/* Fails if a store has dropped changes without a cause, although other replicas may cover that. Returns the highest
+ * stamp that a store may have lost. Call it often, so that each loss gets an early stamp. */
+static uint64_t check_losses(struct changes *c)
 {
     struct sim_cluster *cluster = c->load.cluster;
-    unsigned keeping = 0;
-    if (c->is_unregistered)
-        return;
-    c->reported = later(c->reported, c->reach);
-    struct sim_command *next = tell_pd(c, "backup.progress", OWN_REPOSITORY, c->reach);
-    if (c->report == NULL || (sim_command_has_ended(c->report) && c->report->rc != ERR_OK)) {
-        sim_command_free(c->report);
-        c->report = next;
-        return;
+    uint64_t until = 0;
+    for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++) {
+        struct node *node = sim_cluster_node(cluster, i);
+        uint64_t lost = sim_cluster_lost_changes(cluster, i)->until;
+        uint64_t floor = node != NULL ? lost_changes_floor(node) : 0;
+        if ((c->keeping >> i & 1) && floor > u64_max(lost, u64_max(c->reported, c->chain.reach)))
+            side_fail(&c->load,
+                      "n%u has dropped its changes up to %" PRIu64
+                      ", and the repository has them only up to %" PRIu64,
+                      i + 1, floor, c->chain.reach);
+        if (node != NULL && !(c->keeping >> i & 1) && keeps_for_repository(c, node))
+            c->keeping |= 1u << i;
+        until = u64_max(until, lost);
     }
-    sim_command_free(next);
-    if (next == NULL || !sim_command_has_ended(c->report))
-        return;
-    for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++)
-        keeping += keeps_for_repository(c, sim_cluster_node(cluster, i));
-    if (keeping == sim_cluster_config(cluster)->nodes && !c->is_protected) {
-        sim_cluster_trace(cluster, "changes", "no gap may follow %" PRIu64, c->reach);
-        c->is_protected = true;
-    }
+    return until;
 }
 
-static void was_read(struct side_load *load, size_t item, err_t rc, struct bytes response);
-
-static void read_on(struct changes *c)
+/* Returns true if the changes just above the chain may be lost. */
+static bool may_have_gap(struct changes *c)
 {
-    struct buf body = { 0 };
-    while (c->part < c->plan->n_parts &&
-           c->plan->parts[c->part]->position == c->plan->parts[c->part]->end)
-        c->part++;
-    if (c->part < c->plan->n_parts) {
-        c->plan->parts[c->part]->bytes_max = (uint32_t)prng_range(&c->load.prng, 256, 32 << 10);
-        PB_ENCODE(&body, c->plan->parts[c->part]);
-        side_send(&c->load, side_random_server(&c->load), NET_CHANGES_READ, &body, c->part,
-                  was_read);
+    bool has_excuse = c->chain.reach < check_losses(c) || !is_protected(c);
+    for (unsigned i = 0; has_excuse && i < sim_cluster_config(c->load.cluster)->nodes; i++)
+        has_excuse = !has_all_changes(c, i);
+    return has_excuse || c->chain.reach < c->reported;
+}
+
+/* Takes a report that lets the stores drop the changes up to a stamp. A new chain begins with one too. */
+static void check_report(struct changes *c, const struct sim_program *p, uint64_t keep_after)
+{
+    if (keep_after > c->chain.reach && !may_have_gap(c))
+        side_fail(&c->load,
+                  "the changes from %" PRIu64 " to %" PRIu64 " are given up without a cause: %s",
+                  c->chain.reach, keep_after, p->said + strlen(p->said) / 2);
+    c->reported = u64_max(c->reported, keep_after);
+}
+
+/* ---- Files --------------------------------------------------------------------------------------------------- */
+
+static void take_file(struct changes *c, const struct value *file)
+{
+    struct side_loads *all = c->load.all;
+    struct chain *chain = &c->chain;
+    uint64_t start = value_get_u64(file, "start", 0), from = value_get_u64(file, "from", 0),
+             to = value_get_u64(file, "to", 0);
+    if (start != chain->start) {
+        sim_cluster_trace(c->load.cluster, "changes",
+                          "after %" PRIu64 ", a chain begins at %" PRIu64, chain->reach, start);
+        all->continuous.gaps += chain->start != 0;
+        chain_check(chain);
+        chain_clear(chain);
+        chain->start = chain->reach = start;
+        c->restorable = c->good;
+        if (now_of(c) < c->faults_until) /* later it would start other loads again */
+            side_hurry(all->loads[SIDE_BACKUPS]);
+    }
+    if (from > chain->reach) {
+        side_fail(&c->load, "a chain has no file from %" PRIu64 " to %" PRIu64, chain->reach, from);
         return;
     }
-    uint64_t from = later(c->reach, c->base.stamp);
-    c->whole = c->chain.len;
-    c->reach = c->to;
+    chain_add(chain, from, to, value_get_bytes(file, "rows", BYTES("")));
+    c->has_wrong_times |= value_get_u64(file, "from_ms", 0) != hlc_physical(from) ||
+                          value_get_u64(file, "to_ms", 0) != hlc_physical(to);
     c->load.checked++;
-    report_progress(c);
-    check_next_backup(c);
-    if (c->base.stamp != 0 && from < c->reach && prng_chance(&c->load.prng, 1, 4))
-        check_moment(c, from, c->reach);
 }
 
-static void was_read(struct side_load *load, size_t item, err_t rc, struct bytes response)
+/* Takes what program/reader.lua has read, and returns the next path. */
+static void answer_reader(struct sim_program *p, const struct value *in, struct value *ret)
 {
-    struct changes *c = changes_of(load);
-    struct backup_change change;
-    if (rc != ERR_OK)
-        return;
-    const PbChangesReadResponse *m = PB_DECODE(ChangesReadResponse, response, &c->arena, NULL);
-    for (struct bytes in = from_pb(m->changes); backup_change_take(&in, &change);) {
-        if (change.stamp <= c->reach || change.stamp > c->to)
-            side_fail(load, "a change is outside of its span");
-        put_as_in_backup(c, &c->chain, change);
-    }
-    c->plan->parts[item]->position = m->position;
-    read_on(c);
+    struct changes *c = p->user;
+    if (value_get(in, "file") != NULL)
+        take_file(c, value_get(in, "file"));
+    while (c->read == c->unread.count && !p->is_killed)
+        sim_program_suspend(p, WAKE_MS);
+    if (c->read < c->unread.count)
+        value_put_copy(ret, &c->unread.items[c->read++]);
 }
 
-static void planned(struct side_load *load, size_t item, err_t rc, struct bytes response)
+/* The reader has the file before its writer goes on. */
+static void written(struct sim_program *p, const char *path)
 {
-    struct changes *c = changes_of(load);
-    (void)item;
-    if (rc != ERR_OK)
-        return;
-    arena_reset(&c->arena);
-    c->plan = PB_DECODE(ChangesPlanResponse, response, &c->arena, NULL);
-    c->present = c->plan->stamp;
-    c->lost = c->plan->state == REGION_CHANGES_LOST ? c->lost + 1 : 0;
-    bool may_have_gap = check_losses(c) || !c->is_protected;
-    if (c->lost >= LOST_ROUNDS && c->has_chain && may_have_gap) {
-        sim_cluster_trace(load->cluster, "changes", "a gap follows %" PRIu64, c->reach);
-        end_chain(c);
+    struct changes *c = p->user;
+    if (bytes_starts_with(BYTES(path), BYTES(SITE_REPOSITORY "/changes/"))) {
+        value_put_text(value_add(&c->unread), path);
+        sim_program_wake(c->reader);
+    } else if (strstr(path, ".manifest") != NULL) {
+        c->good = c->made;
+        c->restorable = has_backup(c) ? c->restorable : c->good;
     }
-    if (c->plan->state != REGION_CHANGES_WHOLE)
-        return;
-    if (!c->has_chain) {
-        c->has_chain = true;
-        c->start = c->reach = c->to;
-        c->is_unregistered = sim_cluster_config(load->cluster)->seed % 7 == 6;
-        /* a backup needs the workload, and at the end it would start other loads again */
-        if (load->all->workload != NULL && !c->is_last)
-            side_hurry(load->all->loads[SIDE_BACKUPS]);
-    }
-    c->chain.len = c->whole;
-    c->part = 0;
-    read_on(c);
 }
 
-static void follow(struct side_load *load, size_t item)
+/* ---- The commands -------------------------------------------------------------------------------------------- */
+
+static void signal_process(struct changes *c, struct sim_program *p)
 {
-    struct changes *c = changes_of(load);
-    struct buf body = { 0 };
-    c->arena.cap = SIZE_MAX;
-    c->to = !c->has_chain ? c->present : c->present > c->reach ? c->present : 0;
-    if (c->has_chain && c->to != 0 && prng_chance(&load->prng, 1, 4)) /* as for a large span */
-        c->to = prng_range(&load->prng, c->reach + 1, c->to);
-    PB_ENCODE(&body, PB(ChangesPlanRequest, .from = c->has_chain ? c->reach : c->to, .to = c->to));
-    side_send(load, side_random_server(load), NET_CHANGES_PLAN, &body, item, planned);
+    struct prng *prng = &c->load.prng;
+    uint64_t kind = prng_below(prng, 3);
+    uint64_t away_ms = limits_random(prng, 100, prng_chance(prng, 1, 4) ? 60000 : 2000);
+    sim_cluster_trace(c->load.cluster, "changes", "signal %" PRIu64 " for %" PRIu64 " ms", kind,
+                      away_ms);
+    if (p == c->own.program)
+        c->own.start_at = now_of(c) + away_ms * MS;
+    if (kind == 0)
+        sim_program_suspend(p, away_ms);
+    else if (kind == 1)
+        sim_program_kill(p);
+    else
+        (void)sim_program_terminate(p);
+}
+
+static void before(struct sim_program *p, struct sim_step step)
+{
+    struct changes *c = p->user;
+    if (now_of(c) < c->faults_until && prng_chance(&c->load.prng, 1, SIGNAL_STEPS))
+        signal_process(c, p);
+    if (p->is_killed)
+        return;
+    if (sim_step_is(step, "backup.record_changes"))
+        check_report(c, p, value_get_u64(step.in, "keep_after", 0));
+    if (sim_step_is(step, "ChangesPlan") && now_of(c) < c->faults_until &&
+        value_get_u64(step.in, "from", 0) < value_get_u64(step.in, "to", 0)) {
+        bool is_armed = !may_have_gap(c);
+        c->load.all->continuous.rounds++;
+        c->load.all->continuous.armed_rounds += is_armed;
+        sim_cluster_trace(c->load.cluster, "changes", "a gap after %" PRIu64 " would be %s",
+                          c->chain.reach, is_armed ? "a failure" : "excused");
+    }
+}
+
+static void after(struct sim_program *p, struct sim_step step, const struct value *result)
+{
+    struct changes *c = p->user;
+    if (sim_step_is(step, "create")) {
+        c->made = value_get_u64(result, "stamp", 0);
+        c->has_incomplete_backup |= value_get(result, "incomplete") != NULL;
+    }
+    if (sim_step_is(step, "backup.record_changes") && value_get_u64(step.in, "keep_after", 0) != 0)
+        c->is_registered |= value_get_bool(result, "is_owner", false);
+}
+
+static const struct sim_watcher watcher = { .before = before, .after = after, .written = written };
+
+static void supervise(struct changes *c, struct follower *f, const char *repository)
+{
+    if (sim_program_runs(f->program) || now_of(c) < f->start_at)
+        return;
+    uint64_t every_ms = c->load.all->is_short ? 500 : prng_range(&c->load.prng, 500, 5000);
+    f->program = sim_program_start(&c->runner, f == &c->own ? &watcher : NULL, c,
+                                   "backup follow %s --key " BACKUP_KEY " --every %" PRIu64 "ms",
+                                   repository, every_ms);
+    f->start_at = now_of(c) + SECOND;
+}
+
+/* Runs through all stages of a run. */
+static void tick(struct env_timer *timer)
+{
+    struct changes *c = container_of(timer, struct changes, timer);
+    c->runner.is_suspended = c->rests && now_of(c) > c->faults_until + SECOND;
+    c->runner.file_faults = now_of(c) < c->faults_until ? 100 : 0;
+    supervise(c, &c->own, SITE_REPOSITORY);
+    supervise(c, &c->other, OTHER_REPOSITORY);
+    site_advance(c->site, c->runner.is_suspended);
+    (void)check_losses(c);
+    if (c->runner.crash[0] != '\0' || !sim_program_runs(c->reader))
+        side_fail(&c->load, "%s", c->runner.crash[0] != '\0' ? c->runner.crash : c->reader->said);
+    env_timer_start(sim_cluster_client_env(c->load.cluster, 0), timer, tick_ns);
+}
+
+static void create_repository(struct changes *c, const char *path)
+{
+    struct sim_program *p =
+        sim_program_start(&c->runner, NULL, c, "backup init %s --keys " SIM_PROGRAM_ROOT, path);
+    while (sim_program_runs(p))
+        sim_cluster_run(c->load.cluster, 20 * MS);
+    if (p->code != 0)
+        side_fail(&c->load, "backup init exits with %d: %s", p->code, p->said);
+}
+
+/* Under faults it takes a good part of a short run until all stores know the repository, so most runs wait for that. */
+void side_loads_add_changes(struct side_loads *all, program_main *program)
+{
+    static const struct sim_watcher reading = { .answer = answer_reader };
+    struct changes *c = changes_of(all->loads[SIDE_CHANGES]);
+    struct side_load *load = &c->load;
+    all->absent &= ~(1u << SIDE_CHANGES | 1u << SIDE_BACKUPS);
+    all->subjects |= all->is_short ? 1u << SIDE_CHANGES : 0;
+    c->runner = (struct sim_runner){ .main = program,
+                                     .cluster = load->cluster,
+                                     .files = &c->files,
+                                     .letter = 'p',
+                                     .prng = prng_fork(&load->prng, 1) };
+    all->program = program;
+    c->chain.load = load;
+    c->other.start_at = UINT64_MAX;
+    value_put_list(&c->unread);
+    create_repository(c, SITE_REPOSITORY);
+    if (all->is_alone)
+        create_repository(c, OTHER_REPOSITORY);
+    c->reader = sim_program_start(&c->runner, &reading, c,
+                                  "reader.lua " SITE_REPOSITORY " " SITE_RESTORE_KEY);
+    if (prng_chance(&load->prng, 2, 3)) {
+        c->site = site_new(&c->chain, &c->files);
+        c->is_abandoned = prng_chance(&load->prng, 1, 4);
+        site_restore(c->site, "--follow");
+    }
+    c->restores = c->site == NULL || prng_chance(&load->prng, 1, 8);
+    c->timer.fire = tick;
+    tick(&c->timer);
+    for (unsigned i = 0; i < 100 && sim_cluster_config(load->cluster)->seed % 8 != 0 &&
+                         !(is_protected(c) && has_backup(c));
+         i++)
+        sim_cluster_run(load->cluster, tick_ns);
 }
 
 /* ---- Only in runs with --load ---------------------------------------------------------------------------------- */
 
-/* Under faults it takes a good part of a short run until all stores know the repository. */
-void side_loads_add_changes(struct side_loads *all)
+/* Starts a command on the PD leader, if there is one, and does not wait for it. */
+static void tell_pd(struct changes *c, const char *command, const char *repository)
 {
-    struct side_load *load = all->loads[SIDE_CHANGES];
-    if (sim_cluster_config(load->cluster)->seed % 8 == 0)
+    unsigned leader;
+    if (side_find_pd(c->load.cluster, &leader) == NULL)
         return;
-    for (unsigned round = 0; round < 20 && !changes_of(load)->is_protected; round++) {
-        follow(load, 0);
-        side_wait(load);
-        sim_cluster_run(load->cluster, 500 * MS);
-    }
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "repository", repository);
+    sim_command_free(sim_command_start(c->load.cluster, leader, command, arguments));
 }
 
-/* Other repositories are faster or slower, and are retired. An upgrade is finalized. */
+/* Another repository is followed, falls behind and is retired. An upgrade is finalized. */
 static void administer(struct changes *c)
 {
-    static const char *const commands[] = {
-        "backup.progress", "backup.progress", "backup.receipt",
-        "backup.retire",   "backup.status",   "cluster.finalize"
-    };
-    struct prng *p = &c->load.prng;
-    const char *command = commands[prng_below(p, sizeof commands / sizeof *commands)];
-    unsigned repository = (unsigned)prng_range(p, OWN_REPOSITORY + 1, LAST_REPOSITORY);
-    uint64_t keep_after = prng_chance(p, 1, 2) ? c->start : c->present + hlc_pack(60000, 0);
-    if (c->is_protected || strcmp(command, "backup.progress") != 0)
-        sim_command_free(tell_pd(c, command, repository, keep_after));
+    uint64_t kind = prng_below(&c->load.prng, 12);
+    if (kind < 2 && is_protected(c)) {
+        c->other.start_at = 0;
+    } else if (kind == 2 || kind == 3) {
+        c->other.start_at = UINT64_MAX;
+        sim_program_kill(c->other.program);
+    }
+    if (kind == 3 || kind == 4)
+        tell_pd(c, kind == 3 ? "backup.retire" : "cluster.finalize", OTHER_REPOSITORY);
 }
 
 struct victim {
@@ -556,147 +414,183 @@ static void retire_all(struct changes *c)
 {
     struct sim_cluster *cluster = c->load.cluster;
     sim_cluster_run(cluster, 5 * SECOND); /* the stores learn of the last report */
-    for (unsigned repository = OWN_REPOSITORY; repository <= LAST_REPOSITORY; repository++)
-        sim_command_free(tell_pd(c, "backup.retire", repository, 0));
+    tell_pd(c, "backup.retire", SITE_REPOSITORY);
+    tell_pd(c, "backup.retire", OTHER_REPOSITORY);
     sim_cluster_run(cluster, 75 * SECOND);
     for (unsigned i = 0; i < sim_cluster_config(cluster)->nodes; i++) {
-        if (store_of(c, i) == NULL)
+        if (!sim_cluster_is_up(cluster, i))
             continue;
-        struct storage_changes_stats stats = storage_changes_stats(store_of(c, i));
+        struct storage_changes_stats stats =
+            storage_changes_stats(node_storage(sim_cluster_node(cluster, i)));
         if (stats.is_on || stats.disk_bytes + stats.memory_bytes > 0)
             side_fail(&c->load, "n%u keeps changes, although all repositories are retired", i + 1);
     }
 }
 
-/* ---- The standby --------------------------------------------------------------------------------------------- */
+/* ---- After the faults ------------------------------------------------------------------------------------------ */
 
-static void put_replacing(struct changes *c, const struct backup_row *row, uint64_t answered)
+static bool has_reached(const struct changes *c, uint64_t stamp)
 {
-    struct buf body = { 0 };
-    must(command_encode(
-        &(struct command){ .kind = COMMAND_ROW,
-                           .fill = backup_row_is_raw(row) ? COMMAND_REPLACE_RAW
-                                                          : COMMAND_REPLACE_VERSIONED,
-                           .namespace_id = row->ns,
-                           .key = row->key,
-                           .value = row->value,
-                           .expected_version = row->version,
-                           .deleted = row->kind == BACKUP_DELETED || backup_row_is_absent(row),
-                           .client_id = 1,
-                           .seq = ++c->seq,
-                           .answered = answered },
-        &body));
-    pb_append_head(&c->request, PB_BATCH_REQUEST_COMMANDS, pb_item_size(COMMAND_ROW, body.len));
-    pb_append_item(&c->request, COMMAND_ROW, buf_bytes(&body));
-    buf_free(&body);
+    return has_backup(c) && c->chain.reach >= u64_max(stamp, c->restorable);
 }
 
-static void written(struct side_load *load, size_t item, err_t rc, struct bytes response)
+static bool has_standby_reached(const struct changes *c, uint64_t stamp)
 {
-    (void)item, (void)response;
-    load->checked += rc == ERR_OK;
+    return c->site->stamp >= stamp;
 }
 
-static void send_request(struct side_load *load, size_t item)
+static bool has_stopped(const struct changes *c, uint64_t)
 {
-    struct buf body = { 0 };
-    must_append(&body, buf_bytes(&changes_of(load)->request));
-    side_send(load, 0, NET_RESTORE_ROWS, &body, item, written);
+    return !sim_program_runs(c->own.program);
 }
 
-/* Writes the last change of each key in a span. `late` gets a first attempt at its first rows, which is not sent. */
-static bool write_span(struct changes *c, struct bytes changes, uint64_t from, uint64_t to,
-                       struct buf *late)
+static bool wait_for(struct changes *c, bool (*is_done)(const struct changes *c, uint64_t stamp),
+                     uint64_t stamp)
 {
-    struct backup_keys seen = { 0 };
-    struct buf latest = { 0 };
-    struct backup_change change;
-    bool ok = backup_changes_latest(&seen, changes, from, to, &latest);
-    for (struct bytes in = buf_bytes(&latest), first = in; ok && in.len > 0;) {
-        uint64_t answered = c->seq + 1;
-        buf_clear(&c->request);
-        while (c->request.len < REQUEST_BYTES && backup_change_take(&in, &change))
-            put_replacing(c, &change.row, answered);
-        if (late->len == 0) {
-            must_append(late, buf_bytes(&c->request));
-            in = first;
-        } else {
-            ok = side_insist(&c->load, send_request, 0);
+    for (uint64_t until = now_of(c) + catch_up_timeout_ns;
+         !is_done(c, stamp) && now_of(c) < until && side_loads_error(c->load.all) == NULL;)
+        sim_cluster_run(c->load.cluster, tick_ns);
+    return is_done(c, stamp) && side_loads_error(c->load.all) == NULL;
+}
+
+/* Waits until the repository has reached a new backup of side_backup.c, with which it is then compared. */
+static void catch_up(struct changes *c)
+{
+    c->rests = false;
+    c->own.start_at = 0;
+    sim_program_wake(c->own.program);
+    for (uint64_t start = UINT64_MAX; start != c->chain.start;) {
+        struct side_backup present = { 0 };
+        start = c->chain.start;
+        bool is_read = side_read_rows(c->load.all, c->load.cluster, &present);
+        chain_add_backup(&c->chain, &present);
+        buf_free(&present.rows);
+        if (!is_read || !wait_for(c, has_reached, present.stamp)) {
+            side_fail(&c->load,
+                      "after all faults ended, the repository does not reach the present: %s",
+                      c->own.program->said);
+            return;
         }
     }
-    backup_keys_free(&seen);
-    buf_free(&latest);
-    return ok;
 }
 
-static bool become_standby(struct side_loads *all, struct sim_cluster *standby)
+static void complete_site(struct changes *c, uint64_t least)
 {
-    if (sim_cluster_start(standby, 0, &(struct err){ 0 }) != ERR_OK ||
-        !side_create_namespaces(all, standby, /* restoring */ true))
-        return false;
-    struct value *arguments = value_new(VALUE_MAP);
-    value_set_bool(arguments, "is_standby", true);
-    value_set_number(arguments, "home", SIDE_NS_HASH);
-    struct sim_command *command = sim_command_start(standby, 0, "backup.standby", arguments);
-    while (!sim_command_has_ended(command))
-        sim_cluster_run(standby, 10 * MS);
-    bool ok = command->rc == ERR_OK;
-    sim_command_free(command);
-    sim_cluster_run(standby, 2 * SECOND);
-    return ok;
+    c->site->faults_until = now_of(c) + prng_below(&c->load.prng, 6 * SECOND);
+    site_complete(c->site);
+    if (c->site->stamp < least)
+        side_fail(&c->load, "restore %s ends at %" PRIu64 ", and not at %" PRIu64, c->site->options,
+                  c->site->stamp, least);
 }
 
-static void was_served(struct side_load *load, size_t ns, err_t rc, struct bytes response)
+static void drop_site(struct changes *c)
 {
-    (void)response;
-    if (rc != ERR_FAILED_PRECONDITION)
-        side_fail(load, "a standby answers a read of namespace %zu with %s", ns, err_name(rc));
+    site_free(c->site);
+    c->site = NULL;
 }
 
-/* Writes the backup, the changes in two spans, and then the late requests. */
-static bool fill_standby(struct changes *c)
+/* `stopped_at`: the time that `backup stop-writes` has printed, or NULL. The repository has the stamp `least`. */
+static void promote(struct changes *c, const char *stopped_at, uint64_t least)
 {
-    struct buf base = { 0 }, late[3] = { 0 };
-    struct backup_change change = { .stamp = c->base.stamp };
-    struct bytes chain = bytes_from(c->chain.data, c->whole);
-    uint64_t middle = random_moment(c, c->base.stamp, c->reach);
-    for (struct bytes in = buf_bytes(&c->base.rows); backup_row_take(&in, &change.row);)
-        backup_change_put(&base, &change);
-    bool ok = write_span(c, buf_bytes(&base), 0, c->base.stamp, &late[0]) &&
-              write_span(c, chain, c->base.stamp, middle, &late[1]) &&
-              write_span(c, chain, middle, c->reach, &late[2]);
-    for (size_t i = 0; i < sizeof late / sizeof *late; i++) {
-        if (ok && late[i].len > 0)
-            side_send(&c->load, 0, NET_RESTORE_ROWS, &late[i], i, written);
-        buf_free(&late[i]);
+    struct site *s = c->site;
+    if (c->is_abandoned && s->was_promotable && stopped_at == NULL) {
+        site_restore(s, "--promote --as-is");
+        least = s->stamp;
+    } else {
+        s->restarts_until = UINT64_MAX;
+        /* the promotion takes the rest itself, but loads no backup after a gap */
+        if (!wait_for(c, has_standby_reached,
+                      prng_chance(&c->load.prng, 1, 2) ? least : c->restorable))
+            side_fail(&c->load, "after all faults ended, the standby does not catch up: %s",
+                      s->program->said);
+        site_restore(s, "--promote%s%s", stopped_at != NULL ? " --stopped-at " : "",
+                     stopped_at != NULL ? stopped_at : "");
     }
-    side_wait(&c->load);
-    buf_free(&base);
-    return ok;
+    complete_site(c, least);
+    drop_site(c);
 }
 
-static void check_standby(struct changes *c)
+/* Restores a random millisecond, if possible of the time with faults, or else the latest point in time. */
+static void restore(struct changes *c)
 {
-    struct side_load *load = &c->load;
-    struct sim_cluster *original = load->cluster;
-    struct buf wanted = { 0 }, rows = { 0 };
-    rows_at(c, &c->base, c->reach, &wanted);
-    load->cluster = side_cluster_for(load, &(struct side_backup){ .stamp = c->reach });
-    if (!become_standby(load->all, load->cluster) || !fill_standby(c) ||
-        !side_read_rows(load->all, load->cluster, &rows))
-        side_fail(load, "a standby does not take the changes");
-    check_subset(c, buf_bytes(&rows), buf_bytes(&wanted), "a standby has a wrong row");
-    check_subset(c, buf_bytes(&wanted), buf_bytes(&rows), "a standby lacks a row");
-    struct sim_client_op get = { .kind = SIM_CLIENT_GET,
-                                 .ns = (uint32_t)prng_range(&load->prng, 1, SIDE_NS_LAST),
-                                 .key = tracker_name(0) };
-    side_send_op(load, 0, &get, NULL, get.ns, was_served);
-    side_wait(load);
-    sim_cluster_run(load->cluster, 10 * MS); /* closes the last connection */
-    sim_cluster_free(load->cluster);
-    load->cluster = original;
-    buf_free(&wanted);
-    buf_free(&rows);
+    uint64_t first = hlc_physical(u64_max(c->restorable, c->chain.base.stamp)) + 1,
+             last = hlc_physical(c->chain.reach);
+    if (first < c->busy_ms)
+        last = u64_min(last, c->busy_ms);
+    uint64_t ms =
+        first < last && !c->has_wrong_times ? prng_range(&c->load.prng, first, last - 1) : 0;
+    uint64_t stamp = ms != 0 ? hlc_pack(ms, HLC_LOGICAL_MAX) : c->chain.reach;
+    c->site = site_new(&c->chain, &c->files);
+    char time[32];
+    strftime(time, sizeof time, "%FT%T",
+             gmtime_r(&(time_t){ (time_t)(ms / 1000) }, &(struct tm){ 0 }));
+    if (ms != 0)
+        site_restore(c->site, "--at %s.%03uZ", time, (unsigned)(ms % 1000));
+    else
+        site_restore(c->site, "--at now");
+    complete_site(c, stamp);
+    if (c->site->stamp > stamp)
+        side_fail(&c->load, "restore %s has changes up to %" PRIu64, c->site->options,
+                  c->site->stamp);
+    drop_site(c);
+}
+
+static void stop_processes(struct changes *c)
+{
+    env_timer_stop(sim_cluster_client_env(c->load.cluster, 0), &c->timer);
+    for (size_t i = 0; i < c->runner.count; i++)
+        sim_program_kill(c->runner.processes[i]);
+}
+
+static void finish(struct side_load *load)
+{
+    struct changes *c = changes_of(load);
+    c->other.start_at = UINT64_MAX;
+    sim_program_kill(c->other.program);
+    catch_up(c);
+    if (side_loads_error(load->all) != NULL)
+        return;
+    c->own.start_at = UINT64_MAX;
+    bool must_be_clean = sim_program_terminate(c->own.program) && !c->has_incomplete_backup;
+    if (!wait_for(c, has_stopped, 0) ||
+        (must_be_clean && c->own.program->code != SIM_PROGRAM_INTERRUPTED))
+        side_fail(load, "after SIGTERM, backup follow exits with %d: %s", c->own.program->code,
+                  c->own.program->said);
+    chain_check(&c->chain);
+    if (c->site != NULL && side_loads_error(load->all) == NULL)
+        promote(c, /* stopped_at */ NULL, c->chain.reach);
+    if (c->restores && side_loads_error(load->all) == NULL)
+        restore(c);
+    stop_processes(c);
+    if (load->all->is_alone && side_loads_error(load->all) == NULL &&
+        prng_chance(&load->prng, 1, 8))
+        retire_all(c);
+}
+
+/* ---- For side_switchover.c ------------------------------------------------------------------------------------- */
+
+struct sim_runner *side_changes_runner(struct side_loads *all)
+{
+    return &changes_of(all->loads[SIDE_CHANGES])->runner;
+}
+
+uint64_t side_changes_reach(struct side_loads *all)
+{
+    return changes_of(all->loads[SIDE_CHANGES])->chain.reach;
+}
+
+void side_changes_switch_over(struct side_loads *all, const char *stopped_at, uint64_t stamp)
+{
+    struct changes *c = changes_of(all->loads[SIDE_CHANGES]);
+    if (c->site != NULL)
+        catch_up(c);
+    if (c->site != NULL && side_loads_error(all) == NULL)
+        promote(c, stopped_at, stamp);
+}
+
+void side_changes_rest(struct side_loads *all)
+{
+    changes_of(all->loads[SIDE_CHANGES])->rests = true;
 }
 
 /* ---- The load ------------------------------------------------------------------------------------------------ */
@@ -704,49 +598,40 @@ static void check_standby(struct changes *c)
 static void act(struct side_load *load)
 {
     struct changes *c = changes_of(load);
-    uint64_t now = sim_cluster_now(load->cluster);
-    if (load->all->is_alone) {
-        administer(c);
-        if (prng_chance(&load->prng, 1, 2))
-            attack_files(c);
-    }
-    if (now < c->away_until)
+    c->faults_until = load->next_at + tick_ns;
+    c->busy_ms = env_wall(sim_cluster_client_env(load->cluster, 0)) / MS;
+    c->rests = load->all->absent >> SIDE_SWITCHOVER & 1;
+    if (c->site != NULL)
+        c->site->faults_until = c->faults_until;
+    if (c->site != NULL && c->is_abandoned && c->site->was_promotable && c->chain.base.stamp != 0 &&
+        c->site->stamp > c->chain.base.stamp)
+        c->site->restarts_until = 0;
+    if (!sim_program_runs(c->backup) && prng_chance(&load->prng, 1, 32))
+        c->backup = sim_program_start(&c->runner, &watcher, c,
+                                      "backup run " SITE_REPOSITORY " --key " BACKUP_KEY);
+    if (!load->all->is_alone)
         return;
-    if (c->is_protected && prng_chance(&load->prng, 1, 16))
-        c->away_until = now + prng_below(&load->prng, 60 * SECOND);
-    else
-        follow(load, 0);
+    administer(c);
+    if (prng_chance(&load->prng, 1, 2))
+        attack_files(c);
 }
 
-static void finish(struct side_load *load)
+static void keep_backup(struct side_load *load, const struct side_backup *backup)
 {
-    struct changes *c = changes_of(load);
-    c->is_last = true;
-    bool ok = side_insist(load, follow, 0);
-    for (uint64_t present = c->present; ok && c->reach < present;)
-        ok = side_insist(load, follow, 0);
-    if (!ok)
-        side_fail(load, "after all faults ended, the changes %s",
-                  c->lost > 0 ? "have a gap" : "do not reach the present");
-    check_states(c);
-    check_attempts(c);
-    check_reads(c);
-    if (ok && c->base.stamp != 0 && c->base.stamp < c->reach && prng_chance(&load->prng, 1, 2))
-        check_standby(c);
-    if (ok && load->all->is_alone && c->is_protected && !c->is_unregistered &&
-        prng_chance(&load->prng, 1, 4))
-        retire_all(c);
+    chain_add_backup(&changes_of(load)->chain, backup);
 }
 
 static void free_changes(struct side_load *load)
 {
     struct changes *c = changes_of(load);
-    sim_command_free(c->report);
-    buf_free(&c->chain);
-    buf_free(&c->base.rows);
-    buf_free(&c->next.rows);
-    buf_free(&c->request);
-    arena_free(&c->arena);
+    if (c->runner.main == NULL)
+        return;
+    stop_processes(c);
+    sim_runner_free(&c->runner);
+    site_free(c->site);
+    chain_clear(&c->chain);
+    value_put_nil(&c->unread);
+    sim_files_free(&c->files);
 }
 
 const struct side_ops side_changes = { .size = sizeof(struct changes),

@@ -89,6 +89,8 @@ struct side_loads {
     uint32_t retention_s, history_s; /* of SIDE_NS_SOLO and SIDE_NS_TXN */
     struct tracker tracker;
     struct bank *bank;
+    program_main *program; /* for SIDE_CHANGES */
+    struct side_changes_counts continuous;
     char error[300];
 };
 
@@ -134,6 +136,13 @@ void side_quotas_apply(struct side_load *load, const struct txn_change *change);
 void side_switchover_apply(struct side_load *load, const struct txn_change *change);
 /* Takes a request of any load that has got the status OK. */
 void side_switchover_note_ok(struct side_load *load, uint16_t method, uint64_t sent_at);
+/* Of SIDE_CHANGES: what starts its commands, and the last stamp in its repository. */
+struct sim_runner *side_changes_runner(struct side_loads *all);
+uint64_t side_changes_reach(struct side_loads *all);
+/* Promotes its standby, if it has one, with the time that `backup stop-writes` has printed. It runs the cluster. */
+void side_changes_switch_over(struct side_loads *all, const char *stopped_at, uint64_t stamp);
+/* Suspends its commands until the final checks. */
+void side_changes_rest(struct side_loads *all);
 /* Like side_split_key(), for SIDE_NS_REDIS. */
 struct bytes side_redis_split_key(struct prng *prng, uint8_t room[16]);
 /* True if `flotilla app push` ends with 0 after this result of app.history. */
@@ -144,7 +153,8 @@ void side_hurry(struct side_load *load);
 struct sim_cluster *side_cluster_for(struct side_load *load, const struct side_backup *backup);
 /* Starts that cluster, and restores the rows. `slowly`: one by one, with pauses. */
 bool side_restore(struct side_loads *s, struct sim_cluster *c, struct bytes rows, bool slowly);
-/* Makes a backup of another cluster, and moves its rows into `ret`. */
-bool side_read_rows(struct side_loads *s, struct sim_cluster *c, struct buf *ret);
+/* Makes a backup of a cluster, which no load checks. The caller frees its rows. */
+bool side_read_rows(struct side_loads *s, struct sim_cluster *c, struct side_backup *ret);
+const char *side_namespace_name(uint32_t id); /* from SIDE_NS_HASH to SIDE_NS_LAST */
 /* Creates the namespaces in a cluster whose nodes were started. `restoring`: for a restore. False: it has no leader. */
 bool side_create_namespaces(const struct side_loads *s, struct sim_cluster *c, bool restoring);
