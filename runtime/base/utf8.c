@@ -28,7 +28,10 @@ size_t utf8_next(struct bytes in)
 bool utf8_is_valid(struct bytes in)
 {
     while (in.len > 0) {
-        size_t n = utf8_next(in);
+        uint64_t word = UINT64_MAX;
+        if (in.len >= sizeof word)
+            memcpy(&word, in.data, sizeof word);
+        size_t n = (word & UINT64_C(0x8080808080808080)) == 0 ? sizeof word : utf8_next(in);
         if (n == 0)
             return false;
         in.data += n;

@@ -38,6 +38,25 @@ static const char escape_letters[128] = {
     ['"'] = '"', ['\\'] = '\\', ['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r', ['\t'] = 't'
 };
 
+/* Returns the length of the first run of printable ASCII without quotes and backslashes. */
+static size_t plain_run(struct bytes s)
+{
+    const uint64_t ones = UINT64_MAX / 0xff;
+    size_t i = 0;
+    /* Eight bytes at a time. Each term sets a high bit only if some byte is not plain. */
+    for (uint64_t x; i + sizeof x <= s.len; i += sizeof x) {
+        memcpy(&x, s.data + i, sizeof x);
+        if ((x | (x + ones) | (x - ones * ' ') | ((x ^ ones * '"') - ones) |
+             ((x ^ ones * '\\') - ones)) &
+            ones * 0x80)
+            break;
+    }
+    while (i < s.len && s.data[i] >= ' ' && s.data[i] < 0x7f && s.data[i] != '"' &&
+           s.data[i] != '\\')
+        i++;
+    return i;
+}
+
 /* Writes a JSON string. Also escapes characters that would change how a terminal shows other text. A byte that is not
  * UTF-8 becomes U+FFFD. */
 static void put_string(struct writer *w, struct bytes s)
@@ -47,14 +66,14 @@ static void put_string(struct writer *w, struct bytes s)
     size_t from = 0, i = 0;
     while (i < s.len) {
         struct bytes rest = bytes_from(s.data + i, s.len - i);
-        char letter = s.data[i] < sizeof escape_letters ? escape_letters[s.data[i]] : '\0';
-        size_t n = letter != 0 ? 0 : utf8_next_visible(rest);
+        size_t n = s.data[i] < 0x80 ? plain_run(rest) : utf8_next_visible(rest);
         if (n > 0) {
             i += n;
             continue;
         }
         put(w, s.data + from, i - from);
         n = utf8_next(rest); /* 0: not UTF-8 */
+        char letter = s.data[i] < sizeof escape_letters ? escape_letters[s.data[i]] : '\0';
         char escape[8] = { '\\', letter };
         if (letter == 0) /* rare, so that snprintf() is fast enough */
             snprintf(escape, sizeof escape, "\\u%04x", n > 0 ? utf8_point(rest) : 0xFFFDu);

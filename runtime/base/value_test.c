@@ -211,6 +211,36 @@ TEST(value_to_json_converts_values_that_json_lacks)
     value_free(v);
 }
 
+/* Plain text is tested eight bytes at a time. */
+TEST(value_to_json_writes_each_byte_the_same_at_any_offset)
+{
+    enum { LEN = 19 };
+    struct value v = { 0 };
+    struct buf alone = { 0 }, out = { 0 };
+    for (unsigned c = 0; c < 256; c++) {
+        buf_clear(&alone);
+        value_put_bytes(&v, bytes_from(&(uint8_t){ (uint8_t)c }, 1));
+        CHECK_EQ(value_to_json(&v, /* pretty */ false, &alone), ERR_OK);
+        CHECK_EQ(alone.len == 3, c >= ' ' && c < 0x7f && c != '"' && c != '\\');
+        for (size_t at = 0; at < LEN; at++) {
+            uint8_t text[LEN];
+            memset(text, 'a', LEN);
+            text[at] = (uint8_t)c;
+            buf_clear(&out);
+            value_put_bytes(&v, bytes_from(text, LEN));
+            CHECK_EQ(value_to_json(&v, /* pretty */ false, &out), ERR_OK);
+            if (c >= 0x80)
+                CHECK(bytes_starts_with(buf_bytes(&out), BYTES("{\"base64\"")));
+            else
+                CHECK(out.len == LEN - 1 + alone.len &&
+                      memcmp(out.data + 1 + at, alone.data + 1, alone.len - 2) == 0);
+        }
+    }
+    value_put_nil(&v);
+    buf_free(&alone);
+    buf_free(&out);
+}
+
 TEST(value_map_sets_replaces_and_keeps_order)
 {
     struct value *map = value_new(VALUE_MAP);

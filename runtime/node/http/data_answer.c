@@ -58,14 +58,21 @@ unsigned http_data_status(err_t rc)
 /* ---- Fields ---- */
 
 /* Control characters take six bytes in JSON, so bytes with unusual ones count as binary. */
+static bool has_unusual_controls(struct bytes bytes)
+{
+    uint8_t found = 0; /* without an early exit, the compiler tests many bytes at a time */
+    for (size_t i = 0; i < bytes.len; i++) {
+        uint8_t c = bytes.data[i];
+        found |= (uint8_t)((c < ' ') & (c != '\t') & (c != '\n') & (c != '\r'));
+    }
+    return found != 0;
+}
+
 static void set_bytes(struct value *map, const char *name, ProtobufCBinaryData data)
 {
     struct bytes bytes = from_pb(data);
     struct value *v = value_set(map, name);
-    bool is_text = true;
-    for (size_t i = 0; i < bytes.len && is_text; i++)
-        is_text = bytes.data[i] >= ' ' || memchr("\t\n\r", bytes.data[i], 3) != NULL;
-    if (is_text) {
+    if (!has_unusual_controls(bytes)) {
         value_put_bytes(v, bytes); /* value_to_json() tests for UTF-8 */
         return;
     }
