@@ -24,7 +24,7 @@ add_layer(node USES base model sharing backup assert eventual txn env fields pro
           eventual/read.c eventual/send.c
           eventual/stamp.c eventual/write.c
           hashed/hashed.c hashed/page.c hashed/scan.c hashed/write.c
-          http/access.c http/assertions.c http/call.c http/conn.c http/http.c http/overview.c http/tunnel.c http/verbs.c
+          http/access.c http/assertions.c http/call.c http/call_access.c http/conn.c http/http.c http/overview.c http/tunnel.c http/verbs.c
           http/data_answer.c http/data_request.c http/record.c http/sim_http.c http/steps.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c
           monitoring/day.c monitoring/heat.c monitoring/latency.c monitoring/metrics.c monitoring/procedures.c monitoring/readiness.c

@@ -104,6 +104,13 @@ for mode in strong hash eventual txn; do
     is 'value c'
 done
 
+case_of 'later gets of a connection, which the loop checks and runs in one step'
+gets 200 keys/again -X PUT -d v
+run 0 http 'keys/again?raw' -w ' %{http_code} %{num_connects}\n' \
+    "http://$address/v1/keys/"{'again?raw',absent,'again?nonsense','again?namespace=a&namespace=b','again?raw'}
+out=$(grep -oE '[0-9]{3} [01]$' <<<"$out" | tr '\n' ,) && is '200 1,200 0,404 0,400 0,400 0,200 0,'
+gets 200 keys/again -X DELETE
+
 case_of 'versioned keys'
 gets 200 'keys?cas&keys_only'
 says '[{"key":"owner","version":"1"}]'

@@ -1,6 +1,7 @@
 /* Requests that need the loop. Their connections are suspended while the loop has them.
  *
  *   GATHERING --http_call_check()------> CHECKING ------------------------------------> GATHERING
+ *             --the same, for a get----> CHECKING > ASKED --the response--------------> ANSWERED
  *             --http_call_ask()--------> QUEUED --> ASKED --the response--------------> ANSWERED
  *             --http_call_refresh_page()----------> ASKED --node_http_show()----------> ANSWERED
  *
@@ -36,7 +37,6 @@
 #include "net/method.h"
 #include "net/status.h"
 #include "parts.h"
-#include "pd/version.h"
 
 #define QUEUED_MAX_NS (10 * SECOND) /* a query that has waited longer gets 503 */
 
@@ -474,61 +474,7 @@ void http_calls_expire(struct node_http *h)
     }
 }
 
-/* ---- Rights ------------------------------------------------------------------------------- */
-
-static enum http_need need_of(const struct http_call *call)
-{
-    if (call->endpoint == HTTP_ASSERTIONS)
-        return call->request.post ? HTTP_NEEDS_WRITE : HTTP_NEEDS_READ;
-    return call->endpoint == HTTP_METRICS || call->endpoint == HTTP_DATA ? HTTP_NEEDS_USER
-                                                                         : HTTP_NEEDS_OPERATE;
-}
-
-/* Returns true for /v1, assertions and the hottest keys, which http.allow_remote_page does not open. */
-static bool is_for_data(const struct http_call *call)
-{
-    return call->endpoint == HTTP_DATA || call->endpoint == HTTP_ASSERTIONS ||
-           (call->endpoint == HTTP_VERB && strcmp(http_verbs_find(call->request.path), "top") == 0);
-}
-
-static unsigned status_of_refusal(const struct http_call *call, err_t rc)
-{
-    if (rc != ERR_PERMISSION_DENIED)
-        return rc == ERR_NOT_FOUND ? MHD_HTTP_NOT_FOUND : MHD_HTTP_SERVICE_UNAVAILABLE;
-    bool may_send_password = call->is_encrypted && http_access_is_anonymous(&call->caller);
-    return may_send_password ? MHD_HTTP_UNAUTHORIZED : MHD_HTTP_FORBIDDEN;
-}
-
-/* Checks that the caller has the right to the request. Also finds the namespace: for /v1 while CHECKING, because the
- * message depends on its mode; for assertions when they are about to run (ASKED).
- * ERR_SERVER_IS_BUSY: the node does not know the users or the namespace yet. */
-static err_t check_access(struct http_call *call, struct storage_namespace *ns, struct err *e)
-{
-    struct node *n = call->http->node;
-    err_t rc = call->is_encrypted
-                   ? http_access_check(n, &call->caller, need_of(call), call->namespace_name, e)
-                   : http_access_check_plain(n, is_for_data(call) && !call->is_local, e);
-    if (rc == ERR_OK && call->endpoint == (call->state == ASKED ? HTTP_ASSERTIONS : HTTP_DATA))
-        rc = http_access_find_namespace(n, call->namespace_name, ns, e);
-    struct http_steps *s = &call->steps;
-    if (rc == ERR_OK && s->pointer.key.len > 0 && s->data == NULL) {
-        struct http_own_namespaces own = { 0 };
-        rc = http_access_find_own_namespaces(n, /* may_create */ call->retries % 10 == 0, &own, e);
-        /* Only then does this node know what their records may have. */
-        const struct pd_admissions *admitted = &node_pd_client_metadata(n->pd_client)->admissions;
-        rc = rc == ERR_OK ? pd_admissions_check(admitted, own.records, e) : rc;
-        rc = rc == ERR_OK ? pd_admissions_check(admitted, call->data.ns, e) : rc;
-        s->record_ns = own.records;
-        s->pointer.ns = own.pointers;
-        s->pointer.is_needed = own.pointers < own.records;
-        if (!s->pointer.is_needed && node_pd_client_version(n->pd_client) >= PD_VERSION_REWINDS)
-            s->pointer.name = call->namespace_name;
-        s->pointer.is_restored =
-            pd_rewinds_find(&node_pd_client_metadata(n->pd_client)->rewinds, call->data.ns).leap !=
-            0;
-    }
-    return rc;
-}
+/* ---- On the loop -------------------------------------------------------------------------- */
 
 static void answered(void *user, struct bytes response)
 {
@@ -693,21 +639,39 @@ static void note_quota(struct http_call *call)
     call->caller.places_max = limit > others ? limit - others : 0;
 }
 
+/* Goes on with a get after its check. Returning to the HTTP thread first would nearly double its cost. */
+static void get_at_once(struct http_call *call)
+{
+    struct node_http *h = call->http;
+    struct err e;
+    err_t rc = http_make_data_request(call, call->key_to_get, /* idempotency_key */ NULL, &e);
+    if (rc != ERR_OK) {
+        hand_back(call, http_data_status(rc), rc, e.msg);
+        return;
+    }
+    env_lock_enter(h->lock);
+    call->state = ASKED;
+    call->suspended_at = env_now(h->env);
+    env_lock_leave(h->lock);
+    if (take_turn(call))
+        ask_for_data(call);
+}
+
 /* Refuses a call that has no access. Otherwise hands it back if it is CHECKING, and passes it to the handler of its
  * method if it is ASKED.
  *
- * A namespace that the node does not know may be new, so check_access() returns SERVER_IS_BUSY until the node's next
+ * A namespace that the node does not know may be new, so the check returns SERVER_IS_BUSY until the node's next
  * heartbeat. The client library retries after that error, but HTTP clients do not, so this function retries for
  * them. */
 static void admit(struct http_call *call)
 {
     struct storage_namespace ns = { 0 };
     struct err e = { 0 };
-    err_t rc = check_access(call, &ns, &e);
+    err_t rc = http_call_check_access(call, &ns, &e);
     if (rc == ERR_SERVER_IS_BUSY && call->retries++ < RETRIES_MAX) {
         env_timer_start(call->http->env, &call->retry, RETRY_NS);
     } else if (rc != ERR_OK) {
-        unsigned code = status_of_refusal(call, rc);
+        unsigned code = http_call_refusal_status(call, rc);
         call->http->node->parts->http_denied += code == MHD_HTTP_FORBIDDEN;
         hand_back(call, code, rc, e.msg);
     } else if (call->state == CHECKING) {
@@ -720,7 +684,10 @@ static void admit(struct http_call *call)
         call->data.is_txn_mode = ns.mode.kind == MODE_TXN;
         call->is_eventual = ns.mode.kind == MODE_EVENTUAL;
         call->retries = 0;
-        hand_back(call, /* code: not refused */ 0, ERR_OK, "");
+        if (call->key_to_get.len > 0)
+            get_at_once(call);
+        else
+            hand_back(call, /* code: not refused */ 0, ERR_OK, "");
     } else if (call->endpoint == HTTP_DATA) {
         if (take_turn(call))
             ask_for_data(call);

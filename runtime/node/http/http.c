@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include <netdb.h>
-#include <poll.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -535,6 +535,9 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     }
     /* The rights are checked before the body is read, so that a client without rights cannot use up memory. */
     call->was_checked = call->was_checked || needs_no_check(h, call);
+    if (!call->was_checked && *size == 0 && call->endpoint == HTTP_DATA &&
+        call->data.op == DATA_GET && http_conn_of(c)->has_place)
+        call->key_to_get = key_of(call);
     if (http_call_check(call))
         return MHD_YES; /* suspended until the loop has checked them */
     http_call_take_place(call);
@@ -637,26 +640,50 @@ static void remember_address(struct node_http *h, const char *configured)
              info != NULL ? (unsigned)info->port : (unsigned)atoi(colon + 1));
 }
 
+/* Adds `fd` to what the HTTP thread waits for, or changes its events. */
+static bool watch_fd(const struct node_http *h, int operation, int fd, uint32_t events)
+{
+    struct epoll_event event = { .events = events, .data.fd = fd };
+    return epoll_ctl(h->epoll_fd, operation, fd, &event) == 0;
+}
+
+/* wake_fd is edge-triggered, so it need not be read. */
+static bool watch_fds(const struct node_http *h)
+{
+    int of_library = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
+    return watch_fd(h, EPOLL_CTL_ADD, of_library, EPOLLIN) &&
+           watch_fd(h, EPOLL_CTL_ADD, h->wake_fd, EPOLLIN | EPOLLET) &&
+           watch_fd(h, EPOLL_CTL_ADD, h->listener, EPOLLIN);
+}
+
+/* Returns how long libmicrohttpd may wait for its sockets. */
+static int wait_ms_of(const struct node_http *h, unsigned max)
+{
+    MHD_UNSIGNED_LONG_LONG ms = max;
+    (void)MHD_get_timeout(h->daemon, &ms);
+    return (int)(ms < max ? ms : max);
+}
+
 /* Waits until libmicrohttpd has something to do, and lets it do that. Then accepts new connections. */
 static void take_turn(struct node_http *h, unsigned wait_ms_max)
 {
-    struct pollfd fds[] = {
-        { .fd = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd,
-          .events = POLLIN },
-        { .fd = h->wake_fd, .events = POLLIN },
-        { .fd = h->is_full ? -1 : h->listener, .events = POLLIN },
-    };
-    MHD_UNSIGNED_LONG_LONG ms = wait_ms_max;
-    eventfd_t wakes;
-    (void)MHD_get_timeout(h->daemon, &ms);
-    if (poll(fds, 3, (int)(ms < wait_ms_max ? ms : wait_ms_max)) > 0 && fds[1].revents != 0) {
-        (void)eventfd_read(h->wake_fd, &wakes);
-        h->is_woken = false;
+    enum { RUNS_MAX = 4 }; /* the library needs several runs from a response to the next request */
+    struct epoll_event events[3];
+    bool may_accept = h->is_full;
+    int count = epoll_wait(h->epoll_fd, events, 3, wait_ms_of(h, wait_ms_max));
+    for (int i = 0; i < count; i++) {
+        may_accept = may_accept || events[i].data.fd == h->listener;
+        if (events[i].data.fd == h->wake_fd)
+            h->is_woken = false;
     }
     http_conns_make_room(&h->conns);
-    MHD_run(h->daemon);
-    if (h->is_full || fds[2].revents != 0)
-        h->is_full = !http_conns_accept(h);
+    for (int runs = 0; runs == 0 || (runs < RUNS_MAX && !may_accept && wait_ms_of(h, 1) == 0);
+         runs++)
+        MHD_run(h->daemon);
+    bool is_full = may_accept && !http_conns_accept(h);
+    if (is_full != h->is_full)
+        (void)watch_fd(h, EPOLL_CTL_MOD, h->listener, is_full ? 0 : EPOLLIN);
+    h->is_full = is_full;
 }
 
 /* The HTTP thread. libmicrohttpd's own is not used, because when epoll reports exactly 128 events, that of version
@@ -702,7 +729,7 @@ static struct node_http *server_new(struct node *n, const char *address,
     h->env = n->env;
     h->node = n;
     h->pages = *pages;
-    h->listener = h->wake_fd = -1;
+    h->listener = h->wake_fd = h->epoll_fd = -1;
     set_limits(h, n);
     if (n->options.tls != NULL)
         h->tunnels = http_tunnel_set_new(n->env, n->options.tls, h->conns.open_max);
@@ -737,9 +764,11 @@ err_t node_http_open(struct node *n, const char *address, const struct node_http
         return rc;
     struct node_http *h = server_new(n, address, pages);
     h->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-    rc = h->wake_fd >= 0 ? env_lock_new(h->env, &h->lock, e)
-                         : err_set(e, ERR_RESOURCE_EXHAUSTED, "could not start the HTTP server: %s",
-                                   strerror(errno));
+    h->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+    rc = h->wake_fd >= 0 && h->epoll_fd >= 0
+             ? env_lock_new(h->env, &h->lock, e)
+             : err_set(e, ERR_RESOURCE_EXHAUSTED, "could not start the HTTP server: %s",
+                       strerror(errno));
     if (rc == ERR_OK)
         rc = web_new(h->env, &h->web, e);
     if (rc != ERR_OK) {
@@ -768,7 +797,7 @@ err_t node_http_open(struct node *n, const char *address, const struct node_http
     h->listener = MHD_quiesce_daemon(h->daemon);
     http_conns_accept_late(h->listener);
     remember_address(h, address);
-    if (pthread_create(&h->thread, NULL, serve, h) != 0) {
+    if (!watch_fds(h) || pthread_create(&h->thread, NULL, serve, h) != 0) {
         MHD_stop_daemon(h->daemon);
         h->daemon = NULL;
         node_http_close(h);
@@ -830,6 +859,8 @@ void node_http_close(struct node_http *h)
         close(h->listener);
     if (h->wake_fd >= 0)
         close(h->wake_fd);
+    if (h->epoll_fd >= 0)
+        close(h->epoll_fd);
     env_timer_stop(h->env, &h->loop.drain_timer);
     http_tunnel_set_close(h->tunnels);
     http_calls_free(h);

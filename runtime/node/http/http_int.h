@@ -52,7 +52,7 @@ struct node_http {
     char host_names[CONFIG_PATH_MAX];
     pthread_t thread; /* runs `daemon` until `stops` is set */
     atomic_bool stops, is_woken;
-    int wake_fd, listener;
+    int epoll_fd, wake_fd, listener;
     bool is_full; /* new connections have to wait in the backlog; used only by the HTTP thread */
     struct node_http_counts *counts;
     struct http_conns conns; /* used only by the HTTP thread, like the next two */
@@ -210,8 +210,11 @@ struct http_call {
     uint8_t trace[NET_TRACE_BYTES]; /* the trace id in the header `traceparent` */
 
     bool is_local, is_encrypted;
-    bool is_eventual;       /* the namespace of a request for /v1; known after the check */
-    bool may_see_users;     /* in /metrics; known after the check */
+    bool is_eventual;   /* the namespace of a request for /v1; known after the check */
+    bool may_see_users; /* in /metrics; known after the check */
+    /* Borrowed from the request's path. If it is set before http_call_check(), the call is a complete DATA_GET whose
+     * connection has a place. The loop then reads this key right after the check. */
+    struct bytes key_to_get;
     bool was_checked;       /* http_call_check() was called */
     struct env_timer retry; /* runs between two attempts */
     unsigned retries;
@@ -264,6 +267,16 @@ void http_calls_expire(struct node_http *h);
 /* Refuses all suspended calls, and all later ones, because the loop will not answer them. */
 void http_calls_stop(struct node_http *h);
 void http_calls_free(struct node_http *h);
+
+/* ---- call_access.c ---- */
+
+/* Checks that the caller has the right to the request. Also finds the namespace: for /v1 while CHECKING, because the
+ * message depends on its mode; for assertions when they are about to run (ASKED).
+ * ERR_SERVER_IS_BUSY: the node does not know the users or the namespace yet. */
+MUST_USE err_t http_call_check_access(struct http_call *call, struct storage_namespace *ns,
+                                      struct err *e);
+/* Returns the HTTP status for an error of that check. */
+unsigned http_call_refusal_status(const struct http_call *call, err_t rc);
 
 /* ---- http.c ---- */
 

@@ -7,6 +7,12 @@
 #include "http_int.h"
 #include "parts.h"
 
+static struct bytes key_of(const struct http_call *call)
+{
+    const char *key = call->request.path + strlen(http_data_route(call->data.op)->path);
+    return BYTES(key);
+}
+
 struct http_call *node_sim_http_send(struct node *n, const struct node_sim_http_request *r)
 {
     char allowed[HTTP_DATA_ALLOWED_MAX];
@@ -23,6 +29,8 @@ struct http_call *node_sim_http_send(struct node *n, const struct node_sim_http_
     http_call_add_to_body(call, r->body);
     if (r->idempotency_key != NULL) /* until it is needed; the call has no password */
         must_printf(&call->credentials, "%s%c", r->idempotency_key, '\0');
+    if (head.op == DATA_GET)
+        call->key_to_get = key_of(call);
     (void)http_call_check(call);
     return call;
 }
@@ -42,11 +50,10 @@ unsigned node_sim_http_poll(struct http_call *call, struct buf *body)
         return refuse(call->refusal.code, &call->refusal.error, body);
     if (call->state == ANSWERED)
         return http_data_answer(&call->data, buf_bytes(&call->steps.response), body);
-    const char *key = call->request.path + strlen(http_data_route(call->data.op)->path);
     err_t rc =
         call->shared->closed
             ? err_set(&e, ERR_UNAVAILABLE, "the node has stopped")
-            : http_make_data_request(call, BYTES(key), (const char *)call->credentials.data, &e);
+            : http_make_data_request(call, key_of(call), (const char *)call->credentials.data, &e);
     if (rc != ERR_OK)
         return refuse(http_data_status(rc), &e, body);
     (void)http_call_ask(call);
