@@ -2,7 +2,7 @@
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
-set(sources watch/watch.c watch/marks.c handle.c loop/loop.c connections/servers.c connections/one_cluster.c routing/route.c requests/retry.c connections/window.c routing/regions.c routing/find_region.c routing/batch_split.c connections/conn.c requests/op.c error.c requests/message.c requests/exactly_once.c kv/kv.c kv/scan.c kv/range.c kv/batch.c admin.c assertion.c requests/call.c
+set(sources watch/watch.c watch/marks.c handle.c loop/loop.c connections/servers.c connections/one_cluster.c routing/route.c requests/retry.c connections/window.c routing/regions.c routing/find_region.c routing/batch_split.c connections/conn.c connections/in_flight.c requests/op.c error.c requests/message.c requests/exactly_once.c kv/kv.c kv/scan.c kv/range.c kv/batch.c admin.c assertion.c requests/call.c
     loop/queue.c connections/tls.c connections/revoked.c environment.c)
 # Transactions, leases and calls of procedures.
 list(APPEND sources txn/txn.c txn/txn_read.c txn/txn_commit.c txn/lease.c txn/keeper.c procedure/procedure.c procedure/tokens.c)

@@ -249,6 +249,7 @@ struct client_conn {
     struct list *unsent;   /* first request of `in_flight` with unsent bytes; &in_flight: none */
     size_t unsent_at;      /* bytes of that request that were sent */
     size_t wire_count;
+    size_t polls, poll_places; /* the NET_WATCH requests among them; see NET_FEATURE_POLL_PLACES */
     struct client_window window;
     /* received bytes; those before in_at are processed */
     struct buf in;

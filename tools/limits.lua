@@ -165,7 +165,7 @@ uses. The budget grows in proportion to the node's `memory_bytes`, until that re
 | limit | maximum | when exceeded |
 |---|---|---|
 | waiting [watches](watch.md) on a node; a watch counts once for each of its regions that the node leads | {option watch.polls_max} | `RESOURCE_EXHAUSTED` |
-| waiting watches on one connection | half of `limits.inflight_max`; 512 from a gateway to a store, and up to 64 more for namespaces that have few | the remaining watches poll every 200 ms |
+| waiting watches on one connection | 8 times `limits.inflight_max`; half of it for a client before 0.8, or once the node has three quarters of `watch.polls_max`; 512 from a gateway to a store, and up to 64 more for namespaces that have few | the remaining watches poll every 200 ms |
 
 ## HTTP
 

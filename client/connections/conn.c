@@ -8,7 +8,7 @@
  * `in_flight` is the list of requests in the order in which they are sent. c->unsent is the first request that was not
  * sent completely. The requests before c->unsent wait for their responses. Those after it may be taken back, because no
  * byte of them was sent. */
-#include "client_int.h"
+#include "connections/in_flight.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -115,7 +115,7 @@ static void take_unanswered(struct client_conn *c, struct list *lost, bool serve
     }
     c->unsent = &c->in_flight;
     c->unsent_at = 0;
-    c->wire_count = c->window.used = 0;
+    c->wire_count = c->polls = c->window.used = 0;
 }
 
 /* Closes the connection. Its requests are sent again or fail. `server_did_none`: the server has reported that it has
@@ -248,15 +248,6 @@ static void connect_failed(struct client_conn *c, int error_number, uint64_t now
 
 /* ---- Hello ---- */
 
-/* Inserts a request into `in_flight`, in front of the node `before`. */
-static void put_on_wire(struct client_conn *c, struct client_op *op, struct list *before)
-{
-    list_push_back(before, &op->link);
-    c->wire_count++;
-    if (c->unsent == before)
-        c->unsent = &op->link;
-}
-
 static void encode_header(struct client_op *op, enum net_frame_kind kind, uint32_t deadline_ms)
 {
     struct net_frame frame = {
@@ -293,7 +284,7 @@ static bool send_control(struct client_conn *c, enum net_frame_kind kind, uint16
     struct list *before = c->unsent;
     if (c->unsent_at > 0)
         before = before->next; /* a request that was sent in part comes first */
-    put_on_wire(c, op, before);
+    client_in_flight_add(c, op, before);
     return true;
 }
 
@@ -328,7 +319,7 @@ static void send_hello(struct client_conn *c, uint64_t now)
                      bytes_from(c->f->cluster_id, sizeof c->f->cluster_id));
     pb_put_bytes(&at, PB_HELLO_REQUEST_IDENTITY, BYTES(c->f->identity));
     pb_put_bytes(&at, PB_HELLO_REQUEST_ZONE, net_zone_name(&c->f->zone));
-    pb_put_u64(&at, PB_HELLO_REQUEST_FEATURES, NET_FEATURE_REDIRECTS);
+    pb_put_u64(&at, PB_HELLO_REQUEST_FEATURES, NET_FEATURE_REDIRECTS | NET_FEATURE_POLL_PLACES);
     if (c->f->host == NULL)
         store_peer_address(c);
     c->state = CLIENT_HELLO;
@@ -479,6 +470,10 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
     c->clock = client_message_u64(frame->body, PB_HELLO_RESPONSE_HLC);
     c->frame_max = server->frame_max;
     c->inflight_max = server->inflight_max;
+    c->poll_places =
+        client_message_u64(frame->body, PB_HELLO_RESPONSE_FEATURES) & NET_FEATURE_POLL_PLACES
+            ? NET_POLL_PLACES_FACTOR * (size_t)server->inflight_max
+            : 0;
     if (c->f->inflight_max != 0 && c->f->inflight_max < c->inflight_max)
         c->inflight_max = c->f->inflight_max;
     if (c->f->user != NULL)
@@ -532,7 +527,8 @@ static void finish_connect(struct client_conn *c, uint64_t now)
 
 bool client_conn_can_send(const struct client_conn *c)
 {
-    return c->state == CLIENT_READY && c->wire_count < c->inflight_max && !list_empty(&c->queue) &&
+    size_t counted = c->wire_count - (c->polls < c->poll_places ? c->polls : c->poll_places);
+    return c->state == CLIENT_READY && counted < c->inflight_max && !list_empty(&c->queue) &&
            c->f->compare_until == 0 && (c->window.until == 0 || c->window.used < c->window.places);
 }
 
@@ -571,7 +567,7 @@ static void move_queue_to_wire(struct client_conn *c, uint64_t now)
         op->sent = now;
         op->ahead = (uint32_t)c->window.used;
         c->window.used += client_window_counts(op);
-        put_on_wire(c, op, &c->in_flight);
+        client_in_flight_add(c, op, &c->in_flight);
     }
 }
 
@@ -641,23 +637,6 @@ static void send_wire(struct client_conn *c, uint64_t now)
     }
 }
 
-bool client_conn_unsend(struct client_conn *c, struct client_op *op)
-{
-    bool partly_sent = c->unsent_at > 0;
-    for (struct list *node = c->unsent; node != &c->in_flight; node = node->next) {
-        if (node == &op->link && !partly_sent) {
-            if (c->unsent == node)
-                c->unsent = node->next;
-            list_remove(node);
-            c->wire_count--;
-            c->window.used -= client_window_counts(op);
-            return true;
-        }
-        partly_sent = false; /* only the first of these requests can have been sent in part */
-    }
-    return false;
-}
-
 void client_conn_cancel(struct client_conn *c, uint64_t id)
 {
     if (c->state == CLIENT_READY)
@@ -720,24 +699,19 @@ static void handle_frame(struct client_conn *c, const struct net_frame *frame, u
     }
     if (frame->kind != NET_FRAME_RESPONSE && frame->kind != NET_FRAME_ERROR)
         return; /* the response to a ping, or a push message */
-    for (struct list *node = c->in_flight.next; node != c->unsent; node = node->next) {
-        struct client_op *op = container_of(node, struct client_op, link);
-        if (op->id != frame->request_id)
-            continue;
-        list_remove(node);
-        c->wire_count--;
-        c->window.used -= client_window_counts(op);
-        if (op->flags & CLIENT_CONTROL) {
-            bool is_login = op->method == NET_LOGIN;
-            client_op_free(op);
-            if (is_login)
-                handle_login(c, frame, now);
-            else
-                handle_hello(c, frame, now);
-        } else {
-            client_op_handle_response(c->f, op, frame);
-        }
+    struct client_op *op = client_in_flight_find(c, frame->request_id);
+    if (op == NULL)
         return;
+    client_in_flight_remove(c, op);
+    if (op->flags & CLIENT_CONTROL) {
+        bool is_login = op->method == NET_LOGIN;
+        client_op_free(op);
+        if (is_login)
+            handle_login(c, frame, now);
+        else
+            handle_hello(c, frame, now);
+    } else {
+        client_op_handle_response(c->f, op, frame);
     }
 }
 

@@ -21,6 +21,7 @@ const (
 	writeChunkSize = 256 << 10
 	frameSizeMax   = 256 << 20 // whatever the node allows
 	inflightMax    = 4096      // the same
+	pollsFactor    = 8         // FEATURE_POLL_PLACES
 
 	tick        = 50 * time.Millisecond
 	pingAfter   = time.Second     // of silence, while requests are unanswered
@@ -41,6 +42,7 @@ type conn struct {
 	hello   pb.HelloResponse
 
 	slots  chan struct{} // one element for each unanswered request
+	polls  chan struct{} // further slots for the polls of watches; nil: the node has none
 	wake   chan struct{} // out is no longer empty
 	closed chan struct{}
 	alive  atomic.Bool // bytes have moved since the last tick
@@ -52,8 +54,9 @@ type conn struct {
 	failure *Error // why the connection is closed
 }
 
-// A waiter is the caller of an unanswered request. It is zero if the caller has left.
+// A waiter is the caller of an unanswered request. It has only slots if the caller has left.
 type waiter struct {
+	slots    chan struct{} // where the request has its slot
 	outcome  chan outcome
 	deadline time.Time
 }
@@ -78,6 +81,9 @@ var exchanges = sync.Pool{New: func() any { return &exchange{outcome: make(chan 
 func (c *conn) prepare() {
 	c.hello.FrameMax = clamp(c.hello.FrameMax, frame.HandshakeMax, frameSizeMax)
 	c.slots = make(chan struct{}, clamp(c.hello.InflightMax, 2, inflightMax)-1) // a full node would not read pings
+	if c.hello.Features&uint64(pb.Feature_FEATURE_POLL_PLACES) != 0 {
+		c.polls = make(chan struct{}, pollsFactor*clamp(c.hello.InflightMax, 1, inflightMax))
+	}
 	c.wake, c.closed, c.pending = make(chan struct{}, 1), make(chan struct{}), map[uint64]waiter{}
 }
 
@@ -102,7 +108,8 @@ func (c *conn) roundTrip(ctx context.Context, deadline time.Time, method pb.Meth
 	if size := frame.HeaderSize + len(body); size > int(c.hello.FrameMax) {
 		return outcome{failure: errorf(ErrTooLarge, "the request has %d bytes, and %s takes at most %d: divide it", size, c.address, c.hello.FrameMax)}
 	}
-	if err := c.takeSlot(ctx, deadline); err != nil {
+	slots, err := c.takeSlot(ctx, deadline, method)
+	if err != nil {
 		return outcome{interrupted: err, failure: errorf(ErrServerIsBusy, "more requests wait for %s than it answers in time", c.address)}
 	}
 	leftMs := clamp(time.Until(deadline).Milliseconds()+1, 1, math.MaxUint32)
@@ -114,7 +121,7 @@ func (c *conn) roundTrip(ctx context.Context, deadline time.Time, method pb.Meth
 	}
 	c.lastID++
 	id := c.lastID
-	c.pending[id] = waiter{x.outcome, deadline}
+	c.pending[id] = waiter{slots, x.outcome, deadline}
 	c.send(frame.Frame{Kind: pb.FrameKind_FRAME_KIND_REQUEST, Method: method, DeadlineMs: uint32(leftMs), ID: id, Body: body})
 	c.mu.Unlock()
 
@@ -132,11 +139,19 @@ func (c *conn) roundTrip(ctx context.Context, deadline time.Time, method pb.Meth
 	}
 }
 
-// takeSlot waits until the node accepts another request, or the connection is closed.
-func (c *conn) takeSlot(ctx context.Context, deadline time.Time) error {
+// takeSlot waits until the node accepts another request, or the connection is closed. It returns the
+// channel that has the slot.
+func (c *conn) takeSlot(ctx context.Context, deadline time.Time, method pb.Method) (chan struct{}, error) {
+	if method == pb.Method_METHOD_WATCH {
+		select {
+		case c.polls <- struct{}{}:
+			return c.polls, nil
+		default:
+		}
+	}
 	select {
 	case c.slots <- struct{}{}:
-		return nil
+		return c.slots, nil
 	default:
 	}
 	// A write that leaves just before its deadline would only end as undetermined.
@@ -146,11 +161,11 @@ func (c *conn) takeSlot(ctx context.Context, deadline time.Time) error {
 	case c.slots <- struct{}{}:
 	case <-c.closed:
 	case <-ctx.Done():
-		return ctx.Err()
+		return nil, ctx.Err()
 	case <-timer.C:
-		return context.DeadlineExceeded
+		return nil, context.DeadlineExceeded
 	}
-	return nil
+	return c.slots, nil
 }
 
 // send queues a frame. The caller holds mu.
@@ -168,7 +183,7 @@ func (c *conn) send(f frame.Frame) {
 func (c *conn) abandon(id uint64, cause error) {
 	if w := c.pending[id]; w.outcome != nil {
 		w.outcome <- outcome{interrupted: cause, mayBeDone: true}
-		c.pending[id] = waiter{}
+		c.pending[id] = waiter{slots: w.slots}
 		c.send(frame.Frame{Kind: pb.FrameKind_FRAME_KIND_CANCEL, ID: id})
 	}
 }
@@ -231,7 +246,7 @@ func (c *conn) readLoop() {
 			delete(c.pending, f.ID)
 			c.mu.Unlock()
 			if ok {
-				<-c.slots
+				<-w.slots
 			}
 			if w.outcome != nil {
 				w.outcome <- outcome{body: f.Body}

@@ -73,7 +73,7 @@ func (c *conn) greet(cfg *Config, mayEncrypt bool, clusterID []byte) error {
 	c.in = bufio.NewReaderSize(c, readBufferSize)
 	hello := &pb.HelloRequest{
 		ProtocolMin: protocol, ProtocolMax: protocol, ClusterId: clusterID,
-		Identity: []byte("flotilla-go"), Zone: []byte(cfg.Zone),
+		Identity: []byte("flotilla-go"), Zone: []byte(cfg.Zone), Features: uint64(pb.Feature_FEATURE_POLL_PLACES),
 	}
 	if err := c.handshake(pb.Method_METHOD_HELLO, hello, &c.hello); err != nil {
 		return err

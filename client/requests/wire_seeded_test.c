@@ -118,8 +118,9 @@ static struct flotilla *open_handle(struct draw *d)
     o.cluster_id = draw_bool(d) ? (const char *)cluster.data : NULL;
     if (flotilla_open(&o, &db, &e) != FLOTILLA_OK)
         fail_msg("%s", e.message);
-    PbHelloRequest *want = PB(HelloRequest, .protocol_min = 1, .protocol_max = 1,
-                              .identity = PB_TEXT(o.identity), .features = NET_FEATURE_REDIRECTS);
+    PbHelloRequest *want =
+        PB(HelloRequest, .protocol_min = 1, .protocol_max = 1, .identity = PB_TEXT(o.identity),
+           .features = NET_FEATURE_REDIRECTS | NET_FEATURE_POLL_PLACES);
     want->zone = to_pb(BYTES(o.zone != NULL ? o.zone : ""));
     if (o.cluster_id != NULL)
         want->cluster_id = m->cluster_id;

@@ -182,7 +182,7 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
                        "no client certificate was presented: log in with a password (flotilla "
                        "--user NAME), or get a certificate (flotilla cert user)",
                        0);
-    } else if (c->inflight >= pool_with_reserve(s->limits.inflight_max) && !h->internal) {
+    } else if (net_conn_counted(c) >= pool_with_reserve(s->limits.inflight_max) && !h->internal) {
         /* Only a store's request gets here: a client is no longer read. The sender decides who gets the reserve. */
         respond_status(c, f->method, f->request_id, ERR_SERVER_IS_BUSY,
                        "too many requests of this store are unanswered; nothing was done",
@@ -273,6 +273,7 @@ void net_call_start(struct net_conn *c, const struct net_frame *f, const struct 
         memcpy(call->raw, f->raw.data, f->raw.len);
     list_push_back(&c->calls, &call->link);
     c->inflight++;
+    c->polls += f->method == NET_WATCH;
     s->stats.inflight++;
     s->stats.inflight_bytes += f->body.len;
     c->expected += call->expected;
@@ -307,6 +308,7 @@ static void end_call(struct net_call *call)
     s->expected -= call->expected;
     c->expected -= call->expected;
     c->inflight--;
+    c->polls -= call->request.method == NET_WATCH;
     call_free(s, call);
     net_server_memory_freed(s);
     if (s->draining)
@@ -363,10 +365,16 @@ bool net_call_try_park(struct net_call *call, uint64_t held)
     enum { OF_STORE_MAX = 512 }; /* half of the calls that a store sends at a time (peers.c) */
     const struct net_conn *c = call->conn;
     uint32_t half = c->server->limits.inflight_max / 2;
+    uint32_t used = call->request.method == NET_WATCH ? c->inflight : net_conn_counted(c);
     net_call_park(call);
     return c->store == 0
-               ? c->inflight <= half
+               ? used <= half
                : pool_allows(held, c->inflight, half < OF_STORE_MAX ? half : OF_STORE_MAX);
+}
+
+bool net_call_has_poll_place(const struct net_call *call)
+{
+    return call->request.method == NET_WATCH && call->conn->polls <= call->conn->poll_places;
 }
 
 /* Updates the method's mean response size, a moving average. */
@@ -454,19 +462,14 @@ void net_call_cancel(struct net_call *call)
 
 void net_call_cancel_all(struct net_conn *c)
 {
-    bool again;
-    /* A cancel callback may answer calls, which removes them from the list. So restart the loop after each cancel. */
-    do {
-        again = false;
-        list_for_each(node, &c->calls) {
-            struct net_call *call = container_of(node, struct net_call, link);
-            if (!call->cancelled) {
-                net_call_cancel(call);
-                again = true;
-                break;
-            }
-        }
-    } while (again);
+    struct list rest; /* a cancel callback may answer any call, which removes it from its list */
+    list_init(&rest);
+    list_splice(&rest, &c->calls);
+    while (!list_empty(&rest)) {
+        struct list *link = list_pop_front(&rest);
+        list_push_back(&c->calls, link);
+        net_call_cancel(container_of(link, struct net_call, link));
+    }
 }
 
 const struct net_request *net_call_request(const struct net_call *call)

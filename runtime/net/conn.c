@@ -291,7 +291,7 @@ static bool over_limit(const struct net_conn *c)
      * keep reading from it to notice a revoked certificate (check_session()). */
     if (c->inflight > 0 && c->session.method == 0 && net_server_is_crowded(c->server))
         return true;
-    return c->inflight >= c->server->limits.inflight_max ||
+    return net_conn_counted(c) >= c->server->limits.inflight_max ||
            c->unsent + c->expected > backlog_max(c);
 }
 
@@ -403,7 +403,7 @@ void net_conn_resume_soon(struct net_conn *c)
     if (!c->paused || c->in_resume || c->state != NET_CONN_OPEN || list_linked(&c->ready) ||
         list_linked(&c->waiting_for_memory))
         return;
-    if (c->store == 0 && (c->inflight > c->server->limits.inflight_max / 2 ||
+    if (c->store == 0 && (net_conn_counted(c) > c->server->limits.inflight_max / 2 ||
                           c->unsent + c->expected > backlog_max(c) / 2))
         return; /* hysteresis: a client resumes only when it is down to half of its limits */
     list_push_back(&c->server->ready, &c->ready);

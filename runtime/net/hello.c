@@ -175,7 +175,8 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
     pb_put_u64(&at, PB_HELLO_RESPONSE_NODE_ID, s->node_id);
     pb_put_bytes(&at, PB_HELLO_RESPONSE_IDENTITY, buf_bytes(&s->identity));
     pb_put_u64(&at, PB_HELLO_RESPONSE_FEATURES,
-               NET_FEATURE_TRACES | NET_FEATURE_ZONES | NET_FEATURE_EXPRESS | NET_FEATURE_RELAY);
+               NET_FEATURE_TRACES | NET_FEATURE_ZONES | NET_FEATURE_EXPRESS | NET_FEATURE_RELAY |
+                   NET_FEATURE_POLL_PLACES);
     pb_put_u64(&at, PB_HELLO_RESPONSE_FRAME_MAX, is_store ? NET_FRAME_MAX : l->frame_max);
     pb_put_u64(&at, PB_HELLO_RESPONSE_INFLIGHT_MAX, l->inflight_max);
     pb_put_u64(&at, PB_HELLO_RESPONSE_IDLE_MS, l->idle_ms);
@@ -280,6 +281,8 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
         net_conn_hello_ended(c);
         if (c->state == NET_CONN_HELLO) /* answer_hello() may have closed the connection */
             c->state = NET_CONN_OPEN;
+        if (h.node_id == 0 && (h.features & NET_FEATURE_POLL_PLACES) != 0)
+            c->poll_places = NET_POLL_PLACES_FACTOR * s->limits.inflight_max;
         c->caller.follows_redirects = (h.features & NET_FEATURE_REDIRECTS) != 0;
         if (h.node_id != 0)
             mark_as_store(c, &h);

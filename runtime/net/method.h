@@ -80,4 +80,7 @@ enum net_feature {
     /* from a server: a store may have a second connection. From a store: this is that one (peers.h) */
     NET_FEATURE_EXPRESS = 16,
     NET_FEATURE_RELAY = 32, /* from a server: it knows NET_RELAY */
+    /* from both: the first NET_POLL_PLACES_FACTOR * inflight_max NET_WATCH requests do not count for inflight_max */
+    NET_FEATURE_POLL_PLACES = 64,
 };
+enum { NET_POLL_PLACES_FACTOR = 8 };

@@ -87,9 +87,11 @@ struct net_conn {
     bool stranger;
     bool gateway; /* the peer has a gateway's certificate: pushes are refused */
     uint32_t inflight;
-    uint64_t user;                  /* for whom it counts in server->places; 0: it has no place */
-    struct list link;               /* server->conns */
-    struct list before_hello;       /* server->before_hello, while the state is NET_CONN_HELLO */
+    uint32_t polls,
+        poll_places;          /* the NET_WATCH requests among them; see NET_FEATURE_POLL_PLACES */
+    uint64_t user;            /* for whom it counts in server->places; 0: it has no place */
+    struct list link;         /* server->conns */
+    struct list before_hello; /* server->before_hello, while the state is NET_CONN_HELLO */
     struct list among_strangers;    /* server->strangers */
     struct list wheel;              /* server->wheel */
     struct list dirty;              /* server->dirty, while it has unwritten output */
@@ -131,6 +133,12 @@ struct net_origin {
     struct net_caller caller;
     struct env_peer peer;
 };
+
+/* Returns how many requests count for inflight_max. */
+static inline uint32_t net_conn_counted(const struct net_conn *c)
+{
+    return c->inflight - (c->polls < c->poll_places ? c->polls : c->poll_places);
+}
 
 struct net_call {
     struct net_conn *conn;

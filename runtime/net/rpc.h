@@ -207,6 +207,8 @@ void net_call_park(struct net_call *call);
 /* The same for a call whose namespace has `held` such calls on this node. False: it should not wait, because its
  * connection needs room for other requests. */
 bool net_call_try_park(struct net_call *call, uint64_t held);
+/* Returns true if the call takes no room from other requests, whatever the above says (NET_FEATURE_POLL_PLACES). */
+bool net_call_has_poll_place(const struct net_call *call);
 /* For a request whose response is far below its method's declared size: keeps only memory for the mean size. */
 void net_call_expect_mean(struct net_call *call);
 /* Counts `bytes` of a response, or of its beginning, that the handler has in memory now; replaces the number of an

@@ -588,6 +588,41 @@ TEST(net_server_counts_responses_that_are_larger_than_expected)
     finish();
 }
 
+TEST(net_server_gives_polls_places_of_their_own_if_the_client_asks)
+{
+    enum { INFLIGHT = 4, PLACES = NET_POLL_PLACES_FACTOR * INFLIGHT };
+    struct net_limits limits = usual_limits();
+    limits.inflight_max = INFLIGHT;
+    for (unsigned places = 0; places <= PLACES; places += PLACES) {
+        struct peer p;
+        struct net_frame frame;
+        uint8_t hello[16], *at = hello;
+        pb_put_u64(&at, /* protocol_min */ 1, 1);
+        pb_put_u64(&at, /* protocol_max */ 2, 1);
+        pb_put_u64(&at, /* features */ 5, places > 0 ? NET_FEATURE_POLL_PLACES : 0);
+        begin(27, limits);
+        peer_connect(&p, f);
+        peer_request(&p, NET_HELLO, 1, bytes_from(hello, (size_t)(at - hello)));
+        WAIT(peer_frame(&p, &frame));
+        uint64_t id = 2;
+        for (unsigned i = 0; i < places; i++)
+            peer_request(&p, NET_WATCH, id++, BYTES(""));
+        peer_request(&p, LATER, id++, BYTES(""));
+        WAIT(f->held_count == places + 1);
+        CHECK(net_call_try_park(f->held[places], /* held */ 1));
+        CHECK_EQ(net_call_has_poll_place(f->held[0]), places > 0);
+        for (unsigned i = 0; i < 2 * INFLIGHT; i++)
+            peer_request(&p, NET_WATCH, id++, BYTES(""));
+        run_seconds(1);
+        CHECK_EQ(f->held_count, places + INFLIGHT);
+        CHECK(!net_call_has_poll_place(f->held[places + 1]));
+        answer_held(f);
+        WAIT(f->held_count == INFLIGHT + (places > 0));
+        peer_end(&p);
+        finish();
+    }
+}
+
 /* The requests that a call makes borrow its trace id and zone. */
 TEST(net_server_does_not_move_the_trace_and_zone_of_a_parked_call)
 {

@@ -11,14 +11,16 @@ import { errorOf, FlotillaError, messageOf, UnavailableError } from './errors.js
 import { type Frame, FRAME_BYTES_MAX, FrameReader, FrameWriter, HEADER_BYTES } from './frame.js';
 import { HelloRequest, HelloResponse, LoginRequest } from './generated/adminpb.js';
 import { Response, Status } from './generated/kvrpc.js';
-import { Code, FrameKind, Method } from './generated/wirepb.js';
+import { Code, Feature, FrameKind, Method } from './generated/wirepb.js';
 import type { Nodes } from './nodes.js';
 import { decodeResponse } from './response.js';
 import { now, type Task } from './tasks.js';
 import { socketError } from './transport.js';
 import { Window } from './window.js';
 
-const HELLO = { protocolMin: 1, protocolMax: 1, identity: Buffer.from('flotilla-ts') };
+const POLL_PLACES = BigInt(Feature.POLL_PLACES);
+const POLL_PLACES_FACTOR = 8;
+const HELLO = { protocolMin: 1, protocolMax: 1, identity: Buffer.from('flotilla-ts'), features: POLL_PLACES };
 // Servers before release 0.7 ignore fields of today's requests, and so could give wrong results.
 const TOO_OLD = /^flotilla\/0\.[1-6](?=\.)/;
 const TICK_MS = 250;
@@ -56,6 +58,9 @@ export class Connection {
   readonly #ticker = setInterval(() => this.#tick(), TICK_MS).unref();
   #handshake: number = Method.HELLO;
   #inFlightMax = 0;
+  /** The polls of watches in flight. The first `#pollPlaces` do not count for `#inFlightMax`. */
+  #polls = 0;
+  #pollPlaces = 0;
   #lastId = 0;
   #silentTicks = 0;
   #isFlushDue = false;
@@ -117,7 +122,8 @@ export class Connection {
 
   #hasRoom(attempt: Attempt): boolean {
     if (this.state !== 'ready') return false;
-    return this.#inFlight.size < this.#inFlightMax && !(attempt.isPaced && this.window.isFull);
+    const counted = this.#inFlight.size - Math.min(this.#polls, this.#pollPlaces);
+    return counted < this.#inFlightMax && !(attempt.isPaced && this.window.isFull);
   }
 
   #send(attempt: Attempt, time: number): void {
@@ -135,6 +141,7 @@ export class Connection {
     attempt.sentAt = time;
     this.#inFlight.set(attempt.id, attempt);
     if (attempt.isPaced) this.window.used++;
+    if (attempt.method === Method.WATCH) this.#polls++;
     const leftMs = Math.max(Math.ceil(attempt.task.limits.deadline - time), 1);
     this.#write(FrameKind.REQUEST, attempt.method, attempt.id, body, leftMs < 2 ** 32 ? leftMs : 0);
   }
@@ -199,6 +206,7 @@ export class Connection {
     if (attempt?.method !== method) throw new Error(`response ${id} belongs to no request`);
     this.#inFlight.delete(id);
     if (attempt.isPaced) this.window.used--;
+    if (method === Method.WATCH) this.#polls--;
     attempt.body = body;
     attempt.task.wake();
   }
@@ -220,6 +228,7 @@ export class Connection {
       this.#reader.limit = Math.min(hello.frameMax, FRAME_BYTES_MAX);
       this.window = new Window(Math.ceil(hello.inflightMax * 0.9)); // the rest is for requests that are not paced
       this.#inFlightMax = hello.inflightMax;
+      if (hello.features & POLL_PLACES) this.#pollPlaces = POLL_PLACES_FACTOR * hello.inflightMax;
       if (this.nodes.login) {
         this.#handshake = Method.LOGIN;
         this.#write(FrameKind.REQUEST, Method.LOGIN, ++this.#lastId, LoginRequest.encode(this.nodes.login).finish());

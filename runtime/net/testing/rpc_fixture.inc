@@ -149,7 +149,7 @@ static struct net_limits usual_limits(void)
 static void fixture_open_admitting(struct fixture *f, struct net_limits limits, const char *address,
                                    bool (*admit)(void *user, const struct env_peer *peer))
 {
-    static struct net_handler handlers[6];
+    static struct net_handler handlers[7];
     *f = (struct fixture){ 0 };
     handlers[0] = (struct net_handler){ .method = ECHO, .name = "Echo", .handle = echo, .user = f };
     handlers[1] = (struct net_handler){
@@ -166,11 +166,14 @@ static void fixture_open_admitting(struct fixture *f, struct net_limits limits, 
     handlers[5] = (struct net_handler){
         .method = FANS_OUT, .name = "FansOut", .handle = hold_call, .user = f, .fans_out = true
     };
+    handlers[6] = (struct net_handler){
+        .method = NET_WATCH, .name = "Watch", .handle = hold_call, .user = f
+    };
     struct net_server_config config = {
         .address = address,
         .limits = limits,
         .handlers = handlers,
-        .handler_count = 6,
+        .handler_count = 7,
         .cluster_id = bytes_from(cluster_ours, 16),
         .node_id = 7,
         .identity = "flotilla/test",

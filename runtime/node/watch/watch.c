@@ -65,13 +65,20 @@ void watch_limit_wait(struct watch_poll *p, uint64_t max_ns)
     p->until = began + (wait_ns < left_ns ? wait_ns : left_ns);
 }
 
+/* The further places of connections leave a quarter of polls_max, so that watches poll slowly before any is refused. */
+static bool try_park(const struct watch_poll *p)
+{
+    uint32_t polls_max = p->owner->node->config.watch.polls_max;
+    return net_call_try_park(p->call.net, pool_held(p->pool, p->range.ns)) ||
+           (net_call_has_poll_place(p->call.net) && p->pool->used <= polls_max - polls_max / 4);
+}
+
 bool watch_may_wait(struct watch_poll *p)
 {
     const struct node *n = p->owner->node;
     if (p->until <= env_now(n->env) || p->owner->stopped)
         return false;
-    if (n->state != NODE_SERVING ||
-        (p->call.net != NULL && !net_call_try_park(p->call.net, pool_held(p->pool, p->range.ns)))) {
+    if (n->state != NODE_SERVING || (p->call.net != NULL && !try_park(p))) {
         p->pause_ms = WATCH_PAUSE_MS;
         return false;
     }
