@@ -193,12 +193,13 @@ if(NOT FLOTILLA_SANITIZE) # programs without sanitizers could not load libraries
   add_node_test(conformance.go 40 COMMAND tests/conformance/drivers/go.sh)
   add_script_test(clients/typescript 60)
   add_node_test(conformance.typescript 40 COMMAND tests/conformance/drivers/typescript.sh)
+  add_node_test(node.waiters 60 ENV SECONDS_EACH=2 WATCHES=2000 COMMAND bench/waiters.sh)
   # npm needs the network, which those two tests do not have.
   add_test(NAME node.typescript_build COMMAND bash -c ". tests/lib/typescript-lib.sh && typescript_build"
            WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
   set_tests_properties(node.typescript_build PROPERTIES LABELS node COST 60 TIMEOUT 600 SKIP_RETURN_CODE 77
                        FIXTURES_SETUP typescript)
-  set_tests_properties(node.typescript conformance.typescript PROPERTIES FIXTURES_REQUIRED typescript)
+  set_tests_properties(node.typescript conformance.typescript node.waiters PROPERTIES FIXTURES_REQUIRED typescript)
   add_node_test(conformance.mistakes 15 COMMAND tests/conformance/mistakes.sh)
   add_node_test(node.endurance 40 COMMAND tests/endurance/run.sh 0.2)
   add_node_test(node.check_install 45 COMMAND tests/packaging/check-install.sh ${PROJECT_BINARY_DIR})

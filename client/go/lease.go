@@ -117,7 +117,7 @@ func (c *Client) Lock(ctx context.Context, key string, value []byte, ttl time.Du
 
 // awaitRelease returns once the key has been absent. It reads after the watch has begun, so it misses nothing.
 func (c *Client) awaitRelease(ctx context.Context, key string) error {
-	w, err := c.Watch(ctx, Key(key))
+	w, err := c.Watch(ctx, Key(key), func(w *Watcher) { w.awaitsRelease = true })
 	if err != nil {
 		return err
 	}

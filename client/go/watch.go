@@ -59,6 +59,7 @@ type Watcher struct {
 	client                *Client
 	keys                  Range
 	previous, everyChange bool
+	awaitsRelease         bool            // of a lock
 	ctx                   context.Context // ends at Close
 	close                 context.CancelFunc
 	arrived               chan *part
@@ -147,6 +148,7 @@ func (w *Watcher) poll(p *part, pause, wait time.Duration) {
 		NamespaceId: w.client.namespace, Key: []byte(p.from), End: &pb.WatchRequest_EndKey{EndKey: []byte(p.keys.End)},
 		Mark: w.marks.lowest(Range{p.from, p.keys.End}), FirstMark: w.marks.at(p.from), TakesPages: true,
 		EveryChange: w.everyChange, WantPrevious: w.previous, WaitMs: uint32(wait.Milliseconds()),
+		AwaitsRelease: w.awaitsRelease,
 	}
 	if p.keys.End == "" {
 		request.End = &pb.WatchRequest_Unbounded{Unbounded: true}

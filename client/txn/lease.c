@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "flotilla/watch.h"
 #include "txn/txn_int.h"
+#include "watch/watch_int.h"
 
 enum {
     MAX_OFFSET_MS = 500, /* assumed for a node that does not report its hlc.max_offset_ms */
@@ -86,7 +86,7 @@ static int try_to_take(struct flotilla_lease *l, struct flotilla_bytes value,
     return rc;
 }
 
-/* Tries again after each change of the key, until the time `until` or an error. The first try follows the start of the
+/* Tries again after each event of the key, until the time `until` or an error. The first try follows the start of the
  * watch, so no release is missed. */
 static int watch_and_take(struct flotilla_lease *l, struct flotilla_bytes value, uint64_t until,
                           struct flotilla_error *error)
@@ -94,7 +94,8 @@ static int watch_and_take(struct flotilla_lease *l, struct flotilla_bytes value,
     struct flotilla_watch *watch;
     struct flotilla_event event;
     if (flotilla_watch_open(l->f, l->ns, &(struct flotilla_range){ .start = l->id.lease },
-                            /* mark */ 0, FLOTILLA_WATCH_KEY, &watch, error) != FLOTILLA_OK)
+                            /* mark */ 0, FLOTILLA_WATCH_KEY | CLIENT_WATCH_RELEASE, &watch,
+                            error) != FLOTILLA_OK)
         return error->code;
     while (try_to_take(l, value, error) == FLOTILLA_CONFLICT) {
         uint64_t now = client_keeper_now_ms(l->f);

@@ -5,7 +5,7 @@
  * 1. A poll names the lowest mark of its keys, and an event not above its key's mark is dropped. So parts may be
  *    divided and joined without regard to marks, and a poll may be abandoned.
  * 2. A part does not poll before its events are read, so a slow program holds one response for each region. */
-#include "flotilla/watch.h"
+#include "watch/watch_int.h"
 
 #include <stdlib.h>
 
@@ -186,6 +186,7 @@ static struct client_op *poll_request(struct part *p, uint32_t wait_ms)
     pb_put_u64(&at, PB_WATCH_REQUEST_MARK, client_marks_lowest(&w->marks, start, end));
     pb_put_u64(&at, PB_WATCH_REQUEST_EVERY_CHANGE, (w->flags & FLOTILLA_WATCH_EVERY_CHANGE) != 0);
     pb_put_u64(&at, PB_WATCH_REQUEST_WANT_PREVIOUS, (w->flags & FLOTILLA_WATCH_PREVIOUS) != 0);
+    pb_put_u64(&at, PB_WATCH_REQUEST_AWAITS_RELEASE, (w->flags & CLIENT_WATCH_RELEASE) != 0);
     pb_put_u64(&at, PB_WATCH_REQUEST_WAIT_MS, wait_ms);
     pb_put_u64(&at, PB_WATCH_REQUEST_TAKES_PAGES, true);
     pb_put_u64(&at, PB_WATCH_REQUEST_FIRST_MARK, client_marks_at(&w->marks, start));

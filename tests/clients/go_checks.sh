@@ -9,7 +9,7 @@ trap 'rm -rf "$tmp"' EXIT
 # shellcheck source=../lib/go-lib.sh
 . tests/lib/go-lib.sh
 needs_for_go go-staticcheck protoc
-programs=(examples/go/*/main.go tests/conformance/drivers/go_driver.go bench/programs/go_puts.go)
+programs=(examples/go/*/main.go tests/conformance/drivers/go_driver.go bench/programs/go_{puts,waiters}.go)
 
 case_of 'linters'
 run 0 gofmt -l client/go "${programs[@]}"

@@ -183,7 +183,7 @@ export async function lock(keyspace: Keyspace, name: Bytes, options: LockOptions
         // The key is read again after the watch has started, so no release is missed.
         if (failure instanceof ConflictError) {
           if (changes) await changes.next({ timeout: Math.max(limits.deadline - now(), 1), signal: limits.signal });
-          else changes = await watch(keyspace, { key }, limits);
+          else changes = await watch(keyspace, { key }, limits, /* awaitsRelease */ true);
         } else if (failure) await keyspace.cluster.tasks.sleep(OUTAGE_PAUSE_MS, limits);
         return await take(keyspace, key, value, ttl, limits);
       } catch (error) {

@@ -101,6 +101,7 @@ class RangeWatch implements Watch {
     private readonly keyspace: Keyspace,
     private readonly range: Span,
     private readonly options: WatchOptions,
+    private readonly awaitsRelease: boolean,
   ) {
     this.#marks = new Marks(range, check64('mark', options.mark ?? 0n));
     this.#addPart(range.start, undefined);
@@ -236,6 +237,7 @@ class RangeWatch implements Watch {
       wantPrevious: this.options.previous,
       waitMs: part.last && part.from === part.start ? WAIT_MS : 0,
       takesPages: true,
+      awaitsRelease: this.awaitsRelease,
     });
     this.#idle.delete(part);
     const response = await this.keyspace.send(WATCH, message, limits, { isUrgent: true });
@@ -263,13 +265,14 @@ export async function watch(
   keyspace: Keyspace,
   options: WatchOptions,
   limits = keyspace.limits(options, OPTIONS),
+  awaitsRelease = false,
 ): Promise<Watch> {
   const key = options.key === undefined ? undefined : toBuffer(options.key);
   if (key && (options.prefix ?? options.start ?? options.end) !== undefined)
     throw new TypeError('a watch has either a key or a range');
   const range = key ? { start: key, end: keyAfter(key) } : spanOf(options);
   if (!isBefore(range.start, range.end)) throw new RangeError('the end of a watched range must be after its start');
-  const opened = new RangeWatch(keyspace, range, options);
+  const opened = new RangeWatch(keyspace, range, options, awaitsRelease);
   await opened.open(limits);
   if (options.signal?.aborted) opened.onAbort();
   else options.signal?.addEventListener('abort', opened.onAbort, { once: true });

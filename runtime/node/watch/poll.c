@@ -11,6 +11,7 @@
 
 #include "base/hlc.h"
 #include "cluster/rewound.h"
+#include "model/txn_wire.h"
 #include "storage/history.h"
 #include "txn/row.h"
 
@@ -293,6 +294,18 @@ static bool is_current(struct watch_poll *p, uint64_t applied, bool has_ticked)
 
 /* ---- Serving ---- */
 
+static bool ends_with_put(struct bytes events)
+{
+    struct bytes last = { 0 };
+    struct pb_field f;
+    while (pb_next(&events, &f))
+        last = f.bytes;
+    while (pb_next(&last, &f))
+        if (f.number == PB_WATCH_EVENT_KIND)
+            return f.value == WATCH_EVENT_PUT;
+    return false;
+}
+
 bool watch_poll_ring(struct watch_poll *p, const struct region_changes *region, uint64_t from,
                      size_t bytes_max)
 {
@@ -308,6 +321,10 @@ bool watch_poll_ring(struct watch_poll *p, const struct region_changes *region, 
     uint64_t mark = p->mark >= region->since ? watch_ring_read(&p->owner->ring, &q, &p->events) : 0;
     if (mark != 0)
         p->mark = mark;
+    /* After a full page, a release may follow. */
+    if (p->request->awaits_release && mark >= region->applied &&
+        ends_with_put(buf_bytes(&p->events)))
+        buf_clear(&p->events);
     return mark != 0;
 }
 

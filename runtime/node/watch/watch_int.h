@@ -28,6 +28,7 @@ struct node_watches {
     /* The admitted polls by namespace. One with `whole_range` makes polls for regions, so each kind has the limit. */
     struct pool of_regions, whole;
     uint64_t examined;      /* the waiting polls need no change before this position of the ring */
+    uint64_t next_pass;     /* env_now() before which they are not looked at again */
     struct env_timer timer; /* for the next look at them */
     bool stopped;
 };
@@ -44,6 +45,8 @@ struct watch_poll {
     uint32_t retention_s;
     uint64_t region; /* that the client has named, or that was found; 0: none */
     uint64_t until;  /* env_now() up to which it may wait for events */
+    /* Not 0: its lock was released after `mark`, and another poll was told. This one waits for a put until then. */
+    uint64_t yields_until;
 
     struct watch_range range; /* for which the response holds */
     uint64_t mark;

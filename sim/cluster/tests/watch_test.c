@@ -255,4 +255,58 @@ TEST(a_change_wakes_all_polls_and_frees_their_places)
     sim_cluster_free(s.c);
 }
 
+static struct sim_command *await_release(const struct subject *s, const char *key, const char *end)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    value_set_text(arguments, "namespace", "tested");
+    value_set_text(arguments, "key", key);
+    value_set_text(arguments, "end_key", end);
+    value_set_u64(arguments, "mark", stamp_in(s->mark));
+    value_set_u64(arguments, "wait_ms", 4000);
+    value_set_bool(arguments, "awaits_release", true);
+    struct sim_command *poll = sim_command_start(s->c, 0, "watch.poll", arguments);
+    sim_cluster_run(s->c, 20 * MS);
+    return poll;
+}
+
+/* Returns a bit for each poll that has ended after `ms`. */
+static unsigned ended_after(const struct subject *s, uint64_t ms, struct sim_command *polls[5])
+{
+    unsigned ended = 0;
+    sim_cluster_run(s->c, ms * MS);
+    for (unsigned i = 0; i < 5; i++)
+        ended |= (unsigned)sim_command_has_ended(polls[i]) << i;
+    return ended;
+}
+
+TEST(the_release_of_a_lock_wakes_one_waiter_and_the_others_only_if_it_stays_free)
+{
+    struct subject s = start_watching(1, ROOMY, "txn:600");
+    struct sim_command *polls[5];
+    write_key(&s, 1, 4);
+    write_key(&s, 2, 4);
+    for (unsigned i = 0; i < 5; i++)
+        polls[i] = i < 4 ? await_release(&s, "1", "2") : await_release(&s, "2", "3");
+    CHECK_EQ(ended_after(&s, 200, polls), 0);
+    write_key(&s, 1, 0);
+    write_key(&s, 2, 0);
+    CHECK_EQ(ended_after(&s, 5, polls), 0b10001);
+    write_key(&s, 1, 4);
+    CHECK_EQ(ended_after(&s, 300, polls), 0b10001);
+    write_key(&s, 1, 0);
+    CHECK_EQ(ended_after(&s, 50, polls), 0b10011);
+    CHECK_EQ(ended_after(&s, 60, polls), 0b11111);
+
+    /* The next poll of a waiter that was passed over gets the release. */
+    s.mark = value_get_u64(polls[3]->result, "mark", 0);
+    sim_command_free(polls[3]);
+    polls[3] = await_release(&s, "1", "2");
+    CHECK(sim_command_has_ended(polls[3]));
+    const struct value *events = value_get(polls[3]->result, "events");
+    CHECK(events->count == 1 && number_in(&events->items[0], "value") == 0);
+    for (unsigned i = 0; i < 5; i++)
+        sim_command_free(polls[i]);
+    sim_cluster_free(s.c);
+}
+
 TEST_MAIN()
