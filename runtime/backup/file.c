@@ -380,6 +380,8 @@ struct backup_reader {
     /* Of backup_reader_select(). `seek` NULL: all blocks are read. */
     err_t (*seek)(void *user, uint64_t offset, struct err *e);
     struct backup_index_entry selected;
+    const struct backup_namespace *selected_namespace; /* NULL: it is not in the head */
+    uint64_t selected_rows;                            /* in the file, according to END */
     size_t next_extent;
     uint64_t extent_end, skipped_bytes;
 };
@@ -591,6 +593,21 @@ static err_t read_sums(struct backup_reader *r, struct header *ret, struct err *
                : err_set(e, ERR_CORRUPTION, "there are rows after their checksums");
 }
 
+/* Finds the number of rows of a namespace in the content of an END block. False: that is malformed. */
+static bool find_row_count(struct bytes end, uint32_t ns, uint64_t *ret)
+{
+    struct arena arena;
+    arena_init(&arena, BACKUP_BLOCK_MAX, NULL, 0);
+    const PbBackupFileEnd *m = PB_DECODE(BackupFileEnd, end, &arena, NULL);
+    bool sound = m != NULL;
+    *ret = 0;
+    for (size_t i = 0; sound && i < m->n_namespaces; i++)
+        if (m->namespaces[i]->id == ns)
+            *ret = m->namespaces[i]->raw + m->namespaces[i]->versioned + m->namespaces[i]->deleted;
+    arena_free(&arena);
+    return sound;
+}
+
 /* Reads the END block that `trailer` describes, and takes the entry of `ns` from its index. */
 static err_t read_index(struct backup_reader *r, struct bytes trailer, uint64_t size, uint32_t ns,
                         struct err *e)
@@ -609,12 +626,13 @@ static err_t read_index(struct backup_reader *r, struct bytes trailer, uint64_t 
         return rc;
     const uint8_t *content = r->block.data + HEADER_BYTES;
     size_t message_len = ZSTD_findFrameCompressedSize(content, h.len);
-    const struct backup_namespace *found = find_namespace(c, ns);
+    const struct backup_namespace *found = r->selected_namespace = find_namespace(c, ns);
     const struct digest head = digest_so_far(c);
     size_t count = c->head.namespace_count;
     bool sound =
         h.kind == BLOCK_END && r->block.len == len && !ZSTD_isError(message_len) &&
         h.len >= message_len + FRAME_HEADER_BYTES + TRAILER_BYTES &&
+        find_row_count(buf_bytes(&r->content), ns, &r->selected_rows) &&
         backup_index_find(bytes_from(content + message_len + FRAME_HEADER_BYTES,
                                      h.len - message_len - FRAME_HEADER_BYTES - TRAILER_BYTES),
                           &head, count, found != NULL ? (size_t)(found - c->namespaces) : count,
@@ -664,13 +682,27 @@ static err_t take_rows(struct backup_reader *r, struct bytes *rows, struct err *
     return count_rows(&r->contents, *rows, /* index */ NULL, (struct backup_extent){ 0 }, e);
 }
 
+/* A reader of the whole file checks the numbers in END, but not the index. So an index that leaves out rows, and has
+ * the checksum of the others, shows only here. */
+static err_t check_selected_rows(const struct backup_reader *r, struct err *e)
+{
+    const struct backup_namespace *ns = r->selected_namespace;
+    uint64_t rows = ns != NULL ? ns->raw + ns->versioned + ns->deleted : 0;
+    return rows == r->selected_rows
+               ? ERR_OK
+               : err_set(e, ERR_CORRUPTION,
+                         "the file is damaged: its index leads to %llu of the %llu rows of the "
+                         "namespace",
+                         (unsigned long long)rows, (unsigned long long)r->selected_rows);
+}
+
 static err_t read_selected(struct backup_reader *r, struct bytes *rows, bool *end, struct err *e)
 {
     struct header h;
     err_t rc = ERR_OK;
     *end = r->bytes >= r->extent_end && r->next_extent == r->selected.count;
     if (*end)
-        return ERR_OK;
+        return check_selected_rows(r, e);
     if (r->bytes >= r->extent_end) {
         const struct backup_extent *next = &r->selected.extents[r->next_extent++];
         r->skipped_bytes = next->offset - backup_reader_bytes(r);

@@ -52,13 +52,18 @@ restores small "$tmp/full" "$tmp/next"
 restores late "$tmp/full" "$tmp/next"
 restores small "$tmp/vault" --key "$tmp/keys/restore.key"
 
-case_of 'a wrong checksum of the namespace, in a block whose CRC is right'
-python3 - "$tmp/next" <<'EOF'
+# forge FILE STATEMENT: changes `data` in the last block, and gives that block a right CRC. The last entry of the index,
+# which is that of "late" with one extent, begins at `entry`.
+forge() {
+    python3 - "$@" <<'EOF'
 import struct, sys
 data = bytearray(open(sys.argv[1], "rb").read())
 end = len(data) - struct.unpack_from("<I", data, len(data) - 12)[0]
-data[-16 - 20 - 17] ^= 1  # the last entry of the index is that of "late", with one extent
-data[end + 32:end + 36] = bytes(4)
+entry, frame = len(data) - 16 - 20 - 17, data.index(b"\x50\x2a\x4d\x18", end)
+exec(sys.argv[2])
+struct.pack_into("<I", data, frame + 4, len(data) - frame - 8)
+struct.pack_into("<I", data, len(data) - 12, len(data) - end)
+struct.pack_into("<QI", data, end + 24, len(data) - end - 36, 0)
 crc = 0xFFFFFFFF
 for byte in data[end:]:
     crc ^= byte
@@ -67,5 +72,13 @@ for byte in data[end:]:
 struct.pack_into("<I", data, end + 32, crc ^ 0xFFFFFFFF)
 open(sys.argv[1], "wb").write(data)
 EOF
+}
+
+case_of 'a wrong checksum of the namespace, in a block whose CRC is right'
+forge "$tmp/next" 'data[entry] ^= 1'
 run 1 "$f" restore "$tmp/full" "$tmp/next" --namespace late --as never && errs 'do not match their checksum'
+
+case_of 'an index that calls the namespace empty'
+forge "$tmp/next" 'data[entry:-16] = bytes(17)'
+run 1 "$f" restore "$tmp/full" "$tmp/next" --namespace late --as never && errs 'its index leads to 0 of the 1 rows'
 finish
