@@ -1,7 +1,9 @@
 """MGET and DBSIZE through the front end of a node whose database is split at key:15000.
 
-usage: plain_reads.py PORT
+usage: plain_reads.py PORT PID
 """
+import os
+import signal
 import sys
 import threading
 import time
@@ -9,7 +11,7 @@ from typing import List
 
 from resp import Connection, Reply, Word, encode
 
-PORT = int(sys.argv[1])
+PORT, PID = int(sys.argv[1]), int(sys.argv[2])
 KEYS = 30000
 client = Connection(PORT)
 
@@ -85,6 +87,25 @@ def test_mget_sees_all_of_a_write_or_nothing() -> None:
     assert len(seen) > 10, f'void: it has seen only {len(seen)} states'
 
 
+def test_pipeline_of_reads_lets_others_go_on() -> None:
+    """The node stands still while two clients send. So it finds a whole pipeline, and then the other's command."""
+    for command, count in (b'MGET' + b' a' * 250, 40), (b'GET a', 4000):
+        reader, other = Connection(PORT), Connection(PORT)
+        for connection in reader, other:
+            connection.call('READONLY')
+            connection.call('GET', 'a')
+        os.kill(PID, signal.SIGSTOP)
+        try:
+            time.sleep(0.1)
+            reader.socket.sendall((command + b'\n') * count + b'CLIENT SETNAME done-%d\n' % count)
+            other.socket.sendall(encode(['CLIENT', 'LIST']))
+        finally:
+            os.kill(PID, signal.SIGCONT)
+        assert b'name=done-%d ' % count not in other.read().value, f'{command[:4]!r} has held up the loop'
+        replies = [reader.read() for _ in range(count + 1)]
+        assert replies[:-1] == replies[:1] * count and replies[0].kind != '-', 'the replies differ'
+
+
 for test in (test_dbsize_counts_only_the_keys_that_exist, test_mget_shows_what_get_shows,
-             test_mget_sees_all_of_a_write_or_nothing):
+             test_mget_sees_all_of_a_write_or_nothing, test_pipeline_of_reads_lets_others_go_on):
     test()

@@ -10,5 +10,5 @@ node_start || die 'the node did not start'
 port=$(sed 's/.*redis on [^:]*:\([0-9]*\).*/\1/' "$tmp/ready")
 run 0 "$f" namespace create redis --mode redis
 "$f" -n redis region split key:15000 >/dev/null || failed 'could not split'
-run 0 python3 -B tests/redis/plain_reads.py "$port"
+run 0 python3 -B tests/redis/plain_reads.py "$port" "$pid"
 finish

@@ -8,6 +8,7 @@
 #include "txn/txn.h"
 
 #define READ_NS (1 * SECOND)
+enum { KEYS_IN_A_ROW = 512 }; /* of a pipeline; then the loop does other work */
 
 struct get {
     struct region_read read;
@@ -84,6 +85,7 @@ static void begin_read(struct redis_conn *c, struct resp_command args)
     c->progress.get = REDIS_GET_UNUSUAL;
     if (!redis_prepare_read(c, &read))
         return;
+    c->plain_keys += args.count - 1;
     if ((c->session.last->flags & REDIS_HAS_MANY_KEYS) != 0)
         redis_read_heads(c, args, &read);
     else
@@ -93,6 +95,11 @@ static void begin_read(struct redis_conn *c, struct resp_command args)
 
 bool redis_get(struct redis_conn *c, struct resp_command args, bool is_last)
 {
+    if (c->progress.get == REDIS_GET_UNTRIED && !is_last && c->plain_keys >= KEYS_IN_A_ROW) {
+        c->plain_keys = 0;
+        redis_pause(c, /* ns */ 0);
+        return true;
+    }
     /* A pipeline would wait for each key in turn, and a call only once for all. */
     if (c->progress.get == REDIS_GET_UNTRIED && (is_last || !c->reads_slowly))
         begin_read(c, args);

@@ -239,7 +239,8 @@ struct redis_conn {
         } get;                /* its plain read */
         uint8_t calls_due;    /* DBSIZE: before its next scan */
     } progress;
-    bool reads_slowly; /* its last plain read had to wait */
+    bool reads_slowly;   /* its last plain read had to wait */
+    uint32_t plain_keys; /* that GET and MGET have read since their last pause */
     struct redis_call call;
     uint32_t call_count, call_max; /* commands in this call; in the next one at most */
 
