@@ -36,6 +36,7 @@ struct raft_peer {
     raft_index pending_snap;
     /* number of the last round of heartbeats that the member has answered (read.c) */
     uint64_t read_ack;
+    uint64_t term_seen; /* the last round of the driver in which it had the leader's term */
     struct raft_flight flight;
     uint8_t state;        /* enum raft_peer_state */
     bool paused;          /* an append is unanswered (probe), or the window is full (replicate) */

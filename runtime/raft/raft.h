@@ -365,6 +365,15 @@ raft_index raft_hold_commit(struct raft *r, struct raft_range held);
  * answer comes if the leader loses its leadership before, or if a message is lost: the driver must repeat the request.
  * ERR_UNAVAILABLE: no leader is known. ERR_SERVER_IS_BUSY: too many reads wait. */
 MUST_USE err_t raft_read_index(struct raft *r, uint64_t ctx);
+/* A leader's driver can also prove the leadership itself, which does not wake the group: it numbers its rounds, and in
+ * each it finds out the terms of voters. Returns the voters that are worth asking, this node too, as a mask of places
+ * in the configuration. 0: this node does not lead, or has committed nothing in its term. */
+uint16_t raft_read_voters(const struct raft *r);
+/* Records that member `from` had `term` at some time after `round` began. Sets `ret` to the last round in which a
+ * quorum had this leader's term: reads from before it may be answered at the commit index. Returns false if `from` is
+ * no member, `term` is not this leader's, or raft_read_voters() is 0. It gives no lease. */
+MUST_USE bool raft_read_term_seen(struct raft *r, raft_id from, raft_term term, uint64_t round,
+                                  uint64_t *ret);
 /* True on a leader with a valid lease: reads may be answered at the commit index without a round of
  * heartbeats. */
 bool raft_lease_valid(const struct raft *r);

@@ -9,7 +9,10 @@
  *   answer      The read is answered when a quorum has responded to round `seq` or a later one. In a joint
  *               configuration, a quorum of each half is needed.
  *
- * The round starts after the request. So it cannot confirm a leader that was replaced before the request. */
+ * The round starts after the request. So it cannot confirm a leader that was replaced before the request.
+ *
+ * A response only shows that the voter still had the leader's term. The driver may find that out in its own way, for
+ * many groups at once (raft_read_term_seen()). */
 #include "raft_int.h"
 
 #include <assert.h>
@@ -108,6 +111,39 @@ void raft_read_confirmed(struct raft *r)
     if (done > 0 && r->nwaiting_reads > 0)
         memmove(r->waiting_reads, r->waiting_reads + done,
                 r->nwaiting_reads * sizeof *r->waiting_reads);
+}
+
+static bool may_confirm_reads(const struct raft *r)
+{
+    return r->why_broken == NULL && r->role == RAFT_LEADER && raft_leader_has_committed(r);
+}
+
+uint16_t raft_read_voters(const struct raft *r)
+{
+    uint16_t replicating = 0;
+    if (!may_confirm_reads(r))
+        return 0;
+    for (unsigned i = 0; i < r->conf.n; i++)
+        if (r->peers[i].state == RAFT_REPLICATE && (r->peers[i].active || r->peers[i].was_active))
+            replicating |= conf_bit(i);
+    return replicating & (r->conf.voters | r->conf.outgoing);
+}
+
+bool raft_read_term_seen(struct raft *r, raft_id from, raft_term term, uint64_t round,
+                         uint64_t *ret)
+{
+    struct raft_peer *p = raft_peer_of(r, from);
+    uint64_t seen[RAFT_MAX_PEERS], newest = 0;
+    if (p == NULL || term != r->term || !may_confirm_reads(r))
+        return false;
+    p->term_seen = round > p->term_seen ? round : p->term_seen;
+    for (unsigned i = 0; i < r->conf.n; i++)
+        newest = r->peers[i].term_seen > newest ? r->peers[i].term_seen : newest;
+    /* this node has the term now, after all those rounds began */
+    for (unsigned i = 0; i < r->conf.n; i++)
+        seen[i] = r->conf.id[i] == r->cfg.id ? newest : r->peers[i].term_seen;
+    *ret = quorum_committed(r->conf.voters, r->conf.outgoing, seen);
+    return true;
 }
 
 void raft_read_drop(struct raft *r)

@@ -99,6 +99,34 @@ TEST(a_leader_without_its_own_lease_confirms_the_reads_of_followers_too)
     raft_close(r);
 }
 
+TEST(the_rounds_of_the_driver_need_a_quorum_with_the_term_of_the_leader)
+{
+    struct raft *r = leader(RAFT_LEASE_READ | RAFT_CHECK_QUORUM, "12");
+    struct raft_cc cc = {
+        .transition = RAFT_CC_EXPLICIT,
+        .n = 3,
+        .change = { { RAFT_CC_REMOVE, 2 }, { RAFT_CC_VOTER, 4 }, { RAFT_CC_LEARNER, 5 } }
+    };
+    uint64_t round;
+    handle_readys(r);
+    /* before the first commit of the term, the commit index may be old */
+    CHECK_EQ(raft_read_voters(r), 0);
+    CHECK(!raft_read_term_seen(r, /* from */ 2, /* term */ 3, /* round */ 9, &round));
+    step(r,
+         (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 3 });
+    CHECK_EQ(raft_read_voters(r), 0b011);
+    CHECK(!raft_read_term_seen(r, 2, 4, 10, &round) && !raft_read_term_seen(r, 2, 2, 10, &round));
+    CHECK(!raft_read_term_seen(r, 7, 3, 10, &round));
+    CHECK(raft_read_term_seen(r, 2, 3, 10, &round) && round == 10);
+    CHECK(!raft_lease_valid(r));
+    /* the voters are 1, 2, 3 and 1, 3, 4 now; 5 is a learner */
+    CHECK_EQ(raft_apply_conf(r, &cc, NULL), ERR_OK);
+    CHECK(raft_read_term_seen(r, 5, 3, 13, &round) && round == 0);
+    CHECK(raft_read_term_seen(r, 4, 3, 12, &round) && round == 10);
+    CHECK(raft_read_term_seen(r, 2, 3, 11, &round) && round == 11);
+    raft_close(r);
+}
+
 /* Applying a configuration change must end the lease. After two changes, a quorum might contain none of the voters that
  * have granted the lease, and could elect another leader. */
 TEST(a_lease_ends_with_its_configuration)
