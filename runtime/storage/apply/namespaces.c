@@ -25,7 +25,12 @@ struct row {
     uint8_t function[]; /* the bytes of ns.function, and then of ns.origin */
 };
 
+enum { SHORTCUTS = 256 };
+
 struct namespaces {
+    /* Rows of the current table, by id modulo the size, or NULL. Rows are never freed, so a thread that finds its row
+     * here does not count among the `readers`, which saves two atomic writes for each request. */
+    const struct storage_namespace *_Atomic shortcuts[SHORTCUTS];
     struct table *_Atomic current;
     _Atomic unsigned readers; /* threads between read_begin() and read_end() */
     struct table *staged;     /* NULL: nothing is staged */
@@ -293,7 +298,14 @@ void namespaces_publish(struct namespaces *all)
     if (all->staged == NULL)
         return;
     all->staged->older = atomic_load_explicit(&all->current, memory_order_relaxed);
+    for (size_t i = 0; i < SHORTCUTS;
+         i++) /* first, so that no thread finds an old row after a new one */
+        atomic_store_explicit(&all->shortcuts[i], NULL, memory_order_relaxed);
     atomic_store(&all->current, all->staged);
+    for (size_t i = 0; i < all->staged->named.count; i++) {
+        const struct storage_namespace *ns = all->staged->named.items[i];
+        atomic_store_explicit(&all->shortcuts[ns->id % SHORTCUTS], ns, memory_order_release);
+    }
     if (atomic_load(&all->readers) == 0) { /* later readers get the new table */
         free_tables(all->staged->older);
         all->staged->older = NULL;
@@ -340,7 +352,10 @@ bool namespaces_exists(struct namespaces *all, uint32_t id)
 
 const struct storage_namespace *namespaces_by_id(struct namespaces *all, uint32_t id)
 {
-    const struct storage_namespace *found = find_by_id(read_begin(all), id);
+    const struct storage_namespace *found = atomic_load(&all->shortcuts[id % SHORTCUTS]);
+    if (found != NULL && found->id == id)
+        return found;
+    found = find_by_id(read_begin(all), id);
     read_end(all);
     return found;
 }
