@@ -571,7 +571,10 @@ static void deliver_decrypted(struct tls_stream *s)
         size_t len = 0;
         if (SSL_read_ex(s->ssl, room.data, room.len, &len) != 1)
             abort(); /* cannot happen: SSL_peek() has found bytes */
+        bool has_more = s->held.len + s->arrived.len > 0 || SSL_has_pending(s->ssl) == 1;
         s->ops->read(s->user, len, ERR_OK);
+        if (!has_more)
+            return; /* a peek in vain would allocate a buffer of 16 KiB, and overwrite it */
     }
 }
 
@@ -858,6 +861,9 @@ void tls_stream_peer(struct env_stream *base, struct env_peer *ret)
     ret->is_stranger = certificate == NULL;
     ret->is_node = certificate != NULL && tls_is_node(s->tls, certificate);
     s->was_node = s->was_node || ret->is_node;
+    /* Nodes are few, and send many small records. OpenSSL overwrites a whole buffer each time that it frees one. */
+    if (ret->is_node)
+        (void)SSL_clear_mode(s->ssl, SSL_MODE_RELEASE_BUFFERS);
     ret->is_gateway = certificate != NULL && tls_is_gateway(s->tls, certificate);
     if (certificate != NULL)
         tls_common_name(certificate, ret->name, sizeof ret->name);
