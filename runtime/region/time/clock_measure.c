@@ -78,9 +78,10 @@ void region_offset_received(struct region_store *rs, uint64_t store,
         hlc_physical(batch->hlc) > (uint64_t)US_MAX / 1000)
         /* the values are missing or impossible */
         return;
-    recent_max_add(&link->clock, (int64_t)batch->status.clock_us - steady_us(rs), now);
-    recent_max_add(&link->stamp, (int64_t)hlc_physical(batch->hlc) * 1000 - steady_us(rs), now);
-    recent_max_add(&link->certain, (int64_t)hlc_physical(certain) * 1000 - steady_us(rs), now);
+    int64_t now_us = (int64_t)(now / 1000);
+    recent_max_add(&link->clock, (int64_t)batch->status.clock_us - now_us, now);
+    recent_max_add(&link->stamp, (int64_t)hlc_physical(batch->hlc) * 1000 - now_us, now);
+    recent_max_add(&link->certain, (int64_t)hlc_physical(certain) * 1000 - now_us, now);
     if (batch->status.ahead_us > -US_MAX && batch->status.ahead_us < US_MAX)
         link->reported_ahead_us = batch->status.ahead_us;
 }
@@ -92,10 +93,11 @@ struct region_store_status region_offset_status(const struct region_store *rs,
                                           .certain_hlc = region_hlc_certain(rs) };
     /* A store that shares regions with this one reports its time in its heartbeats. But it sends none if it has removed
      * our replicas without our knowledge. */
-    status.asks_time = link->asks_time || (link->shared && !has_recent_clock(rs, link));
-    if (has_recent_clock(rs, link))
+    bool is_recent = has_recent_clock(rs, link);
+    status.asks_time = link->asks_time || (link->shared && !is_recent);
+    if (is_recent)
         status.ahead_us = recent_max(&link->clock) - own_offset_us(rs);
-    if (has_recent_clock(rs, link) && status.ahead_us == 0)
+    if (is_recent && status.ahead_us == 0)
         status.ahead_us = 1; /* 0 would mean that nothing was received */
     return status;
 }
