@@ -24,6 +24,7 @@ enum {
     PD_VERSION_LIVE_SIZES = 8,   /* the saved sizes of regions have their live bytes */
     PD_VERSION_UNLISTED = 8,     /* tombstones without side rows */
     PD_VERSION_PLACED = 8,       /* writes to a namespace wait until its hard rules hold */
+    PD_VERSION_READ_ROUNDS = 8,  /* rounds between stores confirm reads */
     PD_VERSION_REWINDS =
         8, /* log entries in which versions leap; the record of restores and recoveries */
 };

@@ -64,7 +64,7 @@ TEST(only_a_region_that_is_smaller_than_its_log_is_copied)
 
 TEST(splits_and_restarts_during_the_absence_cause_no_snapshots)
 {
-    struct cluster *c = cluster_with_long_log(2);
+    struct cluster *c = cluster_with_long_log(4);
     write_values(c, 20, 'c', 20, ROWS);
     split_at(c, 20, "c010", 40);
     write_values(c, 40, 'd', 20, ROWS);

@@ -10,7 +10,8 @@
 enum {
     /* Beyond limits.campaigns in a tick, campaigns may start until this many times as many are undecided. */
     UNDECIDED_FACTOR = 16,
-    START_TICKS = 100, /* for this time after a start, other stores may still be starting */
+    START_TICKS = 100,  /* for this time after a start, other stores may still be starting */
+    CAMPAIGN_TICKS = 2, /* between the campaigns of two members, in region_campaign_soon() */
 };
 
 /* Returns true if this replica campaigns, or if it leads but has not applied an entry of its term yet. */
@@ -54,4 +55,15 @@ bool region_campaign_is_allowed(struct region *r)
     list_remove(&r->awake); /* round-robin: other regions come first in the next tick */
     list_push_back(&rs->awake, &r->awake);
     return true;
+}
+
+void region_campaign_soon(struct region *r)
+{
+    const struct raft_conf *conf = &r->meta.conf;
+    uint32_t ticks = r->rs->config.election_ticks + 1;
+    /* the voters campaign in the order of the configuration, without the old leader */
+    for (unsigned i = 0; i < conf->n && conf->id[i] != r->peer; i++)
+        if (conf->id[i] != r->lead && (conf->voters >> i & 1) != 0)
+            ticks += CAMPAIGN_TICKS;
+    raft_set_election_timeout(r->raft, ticks);
 }

@@ -1,12 +1,14 @@
 /* Idle regions hibernate. Instead of their leaders, the stores send heartbeats.
  *
- *   there was no request for a while            the region hibernates: no heartbeats, no ticks (raft/sleep.c)
+ *   there was no request for a while            the region hibernates: no heartbeats, no ticks (raft/sleep.c). Where
+ *                                               rounds between stores confirm reads (read_rounds.h), these do not
+ *                                               count, and one heartbeat interval after a write is enough
  *   every heartbeat interval, to each store
  *   that shares regions with this one           a batch with the report for safe times (safe_time.h)
  *   no store shares regions with this one       an empty batch to some others, which answer it: so the clocks are still
  *                                               compared (clock.c)
- *   a store was silent for longer than an
- *   election timeout, or has restarted          regions that it led wake up and elect another leader
+ *   a store was silent for one and a half       regions that it led wake up and elect another leader. After a broken
+ *   election timeouts, or has restarted         connection one election timeout is enough, as for awake regions
  *   a store has restarted, or was lost and      leaders wake up, and find out what its replicas lack
  *   is back
  *   a replica got no message for an hour        it wakes up, and checks whether it is still a member (receive.c).
@@ -78,7 +80,8 @@ static bool may_sleep(const struct region *r)
         lacks_member = true;
     }
     bool is_read = r->load.reads != r->load.last_reads || r->load.reads_per_s > RARE_READS_PER_S;
-    return region_is_unused(r) || (lacks_member && !is_read && r->meta.fence.by == 0);
+    bool reads_need_no_group = region_rounds_are_used(r->rs) || (lacks_member && !is_read);
+    return region_is_unused(r) || (reads_need_no_group && r->meta.fence.by == 0);
 }
 
 void region_heartbeat_sleep(struct region *r)
@@ -102,15 +105,18 @@ void region_wake(struct region *r)
     region_schedule(r);
 }
 
-/* Wakes the hibernating regions that store `store` leads. */
-static void wake_regions_led_by(struct region_store *rs, uint64_t store)
+/* Wakes the hibernating regions that store `store` leads. If it `is_lost`, the followers that are awake stop waiting
+ * for it too: another member's campaign may have woken them just now, and they would ignore the next one. */
+static void wake_regions_led_by(struct region_store *rs, uint64_t store, bool is_lost)
 {
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
-        if (!raft_asleep(r->raft) || r->role == RAFT_LEADER ||
+        if ((!raft_asleep(r->raft) && !is_lost) || r->role == RAFT_LEADER ||
             region_meta_store(&r->meta, r->lead) != store)
             continue;
         region_update_time(r);
+        if (is_lost && raft_asleep(r->raft))
+            region_campaign_soon(r);
         raft_wake(r->raft, /* leader_lost */ true);
         region_schedule(r);
     }
@@ -128,15 +134,16 @@ static void wake_leaders_with_peer_on(struct region_store *rs, uint64_t store)
 
 void region_heartbeat_tick(struct region_store *rs)
 {
-    uint64_t lost_after_ticks = 3 * (uint64_t)rs->config.election_ticks / 2;
+    uint64_t election_ticks = rs->config.election_ticks;
     for (size_t i = 0; i < rs->links.count; i++) {
         struct region_link *link = rs->links.items[i];
         if (link->asks_time && rs->ticks - link->sent >= rs->config.heartbeat_ticks)
             region_send_empty_batch(rs, link);
+        uint64_t lost_after_ticks = link->is_cut ? election_ticks : 3 * election_ticks / 2;
         if (link->lost || rs->ticks - link->received < lost_after_ticks)
             continue;
         link->lost = true;
-        wake_regions_led_by(rs, link->store);
+        wake_regions_led_by(rs, link->store, /* is_lost */ true);
     }
 }
 
@@ -146,7 +153,7 @@ void region_heartbeat_received(struct region_store *rs, uint64_t store, uint64_t
     /* If the store has restarted, wake the regions that it shares with this one. Its own campaigns would wake
      * most of them, but not those whose replicas it has lost. */
     if (starts != link->starts) {
-        wake_regions_led_by(rs, store);
+        wake_regions_led_by(rs, store, /* is_lost */ false);
         wake_leaders_with_peer_on(rs, store);
     } else if (link->lost) {
         wake_leaders_with_peer_on(rs, store);
@@ -154,5 +161,12 @@ void region_heartbeat_received(struct region_store *rs, uint64_t store, uint64_t
     link->starts = starts;
     link->received = rs->ticks;
     link->has_received = true;
-    link->lost = false;
+    link->lost = link->is_cut = false;
+}
+
+void region_heartbeat_cut(struct region_store *rs, uint64_t store)
+{
+    for (size_t i = 0; i < rs->links.count; i++)
+        if (rs->links.items[i]->store == store)
+            rs->links.items[i]->is_cut = true;
 }

@@ -250,7 +250,11 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
                   pb_u64_size(PB_RAFT_BATCH_DEBT, status->debt) +
                   pb_u64_size(PB_RAFT_BATCH_DISK_ROOM, status->disk.room) +
                   pb_u64_size(PB_RAFT_BATCH_DISK_FULL, status->disk.is_full) +
-                  pb_u64_size(PB_RAFT_BATCH_FALLS_BEHIND, status->disk.falls_behind);
+                  pb_u64_size(PB_RAFT_BATCH_FALLS_BEHIND, status->disk.falls_behind) +
+                  pb_u64_size(PB_RAFT_BATCH_QUESTION_ROUND, status->question.number) +
+                  pb_bytes_size(PB_RAFT_BATCH_QUESTION, status->question.items.len) +
+                  pb_u64_size(PB_RAFT_BATCH_ANSWER_ROUND, status->answer.number) +
+                  pb_bytes_size(PB_RAFT_BATCH_ANSWER, status->answer.items.len);
     uint8_t *at = buf_reserve(out, size);
     if (at == NULL)
         return ERR_NOMEM;
@@ -266,6 +270,10 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
     pb_put_u64(&at, PB_RAFT_BATCH_DISK_ROOM, status->disk.room);
     pb_put_u64(&at, PB_RAFT_BATCH_DISK_FULL, status->disk.is_full);
     pb_put_u64(&at, PB_RAFT_BATCH_FALLS_BEHIND, status->disk.falls_behind);
+    pb_put_u64(&at, PB_RAFT_BATCH_QUESTION_ROUND, status->question.number);
+    pb_put_bytes(&at, PB_RAFT_BATCH_QUESTION, status->question.items);
+    pb_put_u64(&at, PB_RAFT_BATCH_ANSWER_ROUND, status->answer.number);
+    pb_put_bytes(&at, PB_RAFT_BATCH_ANSWER, status->answer.items);
     out->len += size;
     return ERR_OK;
 }
@@ -546,10 +554,36 @@ static err_t read_message(struct region_batch_reader *r, struct bytes in,
     return rc;
 }
 
+static bool take_round_number(const struct pb_field *f, struct region_round *round)
+{
+    round->number = f->value;
+    return f->type == PB_VARINT;
+}
+
+static bool take_round_items(const struct pb_field *f, struct region_round *round)
+{
+    round->items = f->bytes;
+    return f->type == PB_BYTES;
+}
+
+static bool has_valid_length(struct region_round round, size_t item_bytes)
+{
+    return round.items.len % item_bytes == 0 &&
+           round.items.len / item_bytes <= REGION_ROUND_ITEMS_MAX;
+}
+
 /* Copies a top-level field of the batch into `r`; messages are skipped. Returns false if a known field has the wrong
  * type. */
 static bool take_field(struct region_batch_reader *r, const struct pb_field *f)
 {
+    if (f->number == PB_RAFT_BATCH_QUESTION_ROUND)
+        return take_round_number(f, &r->status.question);
+    if (f->number == PB_RAFT_BATCH_QUESTION)
+        return take_round_items(f, &r->status.question);
+    if (f->number == PB_RAFT_BATCH_ANSWER_ROUND)
+        return take_round_number(f, &r->status.answer);
+    if (f->number == PB_RAFT_BATCH_ANSWER)
+        return take_round_items(f, &r->status.answer);
     if (f->number == PB_RAFT_BATCH_SAFE_REPORT) {
         r->safe_report = f->bytes;
         return f->type == PB_BYTES;
@@ -605,6 +639,9 @@ err_t region_batch_open(struct region_batch_reader *r, struct bytes in, struct e
         return MALFORMED(e, "a field is incomplete or invalid");
     if (parsed.from_store == 0 || parsed.to_store == 0 || parsed.hlc == 0)
         return MALFORMED(e, "its sender, receiver or time is missing");
+    if (!has_valid_length(parsed.status.question, REGION_QUESTION_ITEM) ||
+        !has_valid_length(parsed.status.answer, REGION_ANSWER_ITEM))
+        return MALFORMED(e, "its question or answer is incomplete or too long");
     r->from_store = parsed.from_store;
     r->to_store = parsed.to_store;
     r->hlc = parsed.hlc;

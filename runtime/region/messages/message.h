@@ -16,6 +16,7 @@
  *    snapshot's index is not 0, and its configuration is valid and has a voter. Only REGION_MSG_PART and
  *    REGION_MSG_SIZE have `rows`.
  * 4. A count is compared with its limit before memory is allocated for it.
+ * 5. The question and the answer of a round consist of whole items, and at most REGION_ROUND_ITEMS_MAX.
  *
  * The functions that get the message (region_store_receive, raft_step) check whether it is for this store, and whether
  * its values make sense for its type. Unknown fields are skipped. */
@@ -88,6 +89,18 @@ struct region_disk_report {
     bool is_full, falls_behind;
 };
 
+/* A question or an answer (read_rounds.h). proto/raftpb.proto has the format of the items. */
+struct region_round {
+    uint64_t number;
+    struct bytes items; /* borrowed; empty: the batch has none */
+};
+enum {
+    REGION_ROUND_ITEMS_MAX = 32768,
+    REGION_QUESTION_ITEM = 8, /* bytes */
+    REGION_ANSWER_ITEM = 24,
+    REGION_QUESTION_MAX = REGION_ROUND_ITEMS_MAX * REGION_QUESTION_ITEM,
+};
+
 /* What a store reports about itself at the end of a batch. Each field may be 0: not reported. */
 struct region_store_status {
     uint64_t clock_us; /* the sender's wall clock */
@@ -105,9 +118,10 @@ struct region_store_status {
     bool background_writes; /* the sender has just proposed some */
     uint64_t debt;          /* of the sender's compactions (throttle.h) */
     struct region_disk_report disk;
+    struct region_round question, answer;
 };
-/* Ends a batch with the status. Even a full batch has room for it. After ERR_NOMEM the batch can be sent without a
- * status. */
+/* Ends a batch with the status. Even a full batch has room for it, except for a question and an answer. After ERR_NOMEM
+ * the batch can be sent without a status. */
 MUST_USE err_t region_batch_end(struct buf *out, const struct region_store_status *status);
 
 /* ---- Reading ----------------------------------------------------------------------------------------------------- */

@@ -327,8 +327,11 @@ static unsigned compare_readers(struct bytes in)
     }
     err_t rc = region_batch_open(&r, bytes_from(copy, in.len), &e);
     unsigned n = 0;
+    bool can_be_opened = p != NULL && p->from_store != 0 && p->to_store != 0 && p->hlc != 0 &&
+                         p->question.len % REGION_QUESTION_ITEM == 0 &&
+                         p->answer.len % REGION_ANSWER_ITEM == 0;
     if (p != NULL)
-        CHECK((rc == ERR_OK) == (p->from_store != 0 && p->to_store != 0 && p->hlc != 0));
+        CHECK((rc == ERR_OK) == can_be_opened);
     while (rc == ERR_OK && (rc = region_batch_next(&r, &m, &e)) == ERR_OK) {
         if (p != NULL) {
             CHECK(n < p->n_messages && message_sane(p->messages[n]));
@@ -340,7 +343,7 @@ static unsigned compare_readers(struct bytes in)
         CHECK_EQ(rc, ERR_CORRUPTION);
     else if (rc == ERR_NOT_FOUND)
         CHECK_EQ(n, p->n_messages);
-    else if (n < p->n_messages && p->from_store != 0 && p->to_store != 0 && p->hlc != 0)
+    else if (n < p->n_messages && can_be_opened)
         CHECK(!message_sane(p->messages[n]));
     if (rc == ERR_CORRUPTION)
         CHECK_CONTAINS(e.msg, "malformed batch");
@@ -418,6 +421,9 @@ static void draw_fields(struct prng *p, const ProtobufCMessageDescriptor *type, 
             draw_fields(p, f->descriptor, &inner);
             pb_append_item(b, number, buf_bytes(&inner));
             buf_free(&inner);
+        } else if (f->type == PROTOBUF_C_TYPE_BYTES &&
+                   type == &flotilla__raft__raft_batch__descriptor && prng_chance(p, 9, 10)) {
+            pb_append_item(b, number, bytes_from("whole items of any round", REGION_ANSWER_ITEM));
         } else if (f->type == PROTOBUF_C_TYPE_BYTES || prng_chance(p, 1, 200)) {
             pb_append_item(b, number, bytes_from("some text", value % 10));
         } else if (f->type == PROTOBUF_C_TYPE_FIXED64) {
@@ -685,6 +691,41 @@ TEST(batch_ends_with_the_status_of_its_store)
               r.status.background_writes == status.background_writes);
         CHECK_EQ(region_batch_next(&r, &m, NULL), ERR_NOT_FOUND);
         region_batch_reader_free(&r);
+        buf_free(&out);
+    }
+}
+
+TEST(batch_has_only_whole_items_of_rounds_and_not_too_many)
+{
+    static const uint8_t zeros[(REGION_ROUND_ITEMS_MAX + 1) * REGION_ANSWER_ITEM];
+    static const struct {
+        size_t question, answer;
+        err_t rc;
+    } rows[] = {
+        { 16, 24, ERR_OK },
+        { REGION_QUESTION_MAX, sizeof zeros - REGION_ANSWER_ITEM, ERR_OK },
+        { 15, 0, ERR_CORRUPTION },
+        { 0, 16, ERR_CORRUPTION },
+        { REGION_QUESTION_MAX + REGION_QUESTION_ITEM, 0, ERR_CORRUPTION },
+        { 0, sizeof zeros, ERR_CORRUPTION },
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct region_store_status status = { .question = { 7,
+                                                            bytes_from(zeros, rows[i].question) },
+                                              .answer = { 9, bytes_from(zeros, rows[i].answer) } };
+        struct region_batch_reader r = { 0 };
+        struct buf out = { 0 };
+        begin_batch(&out);
+        CHECK_EQ(region_batch_end(&out, &status), ERR_OK);
+        Flotilla__Raft__RaftBatch *p = flotilla__raft__raft_batch__unpack(NULL, out.len, out.data);
+        CHECK(p != NULL && p->question_round == 7 && p->question.len == rows[i].question);
+        CHECK(p->answer_round == 9 && p->answer.len == rows[i].answer);
+        flotilla__raft__raft_batch__free_unpacked(p, NULL);
+        CHECK_EQ(region_batch_open(&r, buf_bytes(&out), NULL), rows[i].rc);
+        if (rows[i].rc == ERR_OK) {
+            CHECK(r.status.question.number == 7 && r.status.question.items.len == rows[i].question);
+            CHECK(r.status.answer.number == 9 && r.status.answer.items.len == rows[i].answer);
+        }
         buf_free(&out);
     }
 }

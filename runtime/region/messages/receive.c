@@ -22,8 +22,6 @@ enum {
     /* For so many election timeouts after a split, a leader tolerates voters whose stores have not applied the split
      * yet, and so lack the right half. */
     SPLIT_ELECTIONS = 10,
-    /* ticks between the campaigns of two members after the leader's store has closed its connections */
-    CAMPAIGN_TICKS = 2,
     /* number of regions that wake_long_asleep() checks in one call */
     CHECKED_PER_CALL = 16,
     /* A learner hibernates for `asleep_ticks` divided by this number. Learners are few, and most are removed soon. */
@@ -457,21 +455,8 @@ err_t region_store_receive(struct region_store *rs, uint64_t from, struct bytes 
             region_clock_observe(rs, end_stamp != 0 ? end_stamp : reader->hlc);
         handle_message(rs, from, &m);
     }
+    region_rounds_receive(rs, link, &reader->status);
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
-}
-
-/* Called when the leader's store has closed its connections, so it has very likely stopped. The voters have promised
- * this leader to vote for nobody else for one election timeout, so the members wait that long. Then they campaign one
- * after the other, at fixed times instead of after random timeouts. */
-static void campaign_soon(struct region *r)
-{
-    const struct raft_conf *conf = &r->meta.conf;
-    uint32_t ticks = r->rs->config.election_ticks + 1;
-    /* the voters campaign in the order of the configuration, without the old leader */
-    for (unsigned i = 0; i < conf->n && conf->id[i] != r->peer; i++)
-        if (conf->id[i] != r->lead && (conf->voters >> i & 1) != 0)
-            ticks += CAMPAIGN_TICKS;
-    raft_set_election_timeout(r->raft, ticks);
 }
 
 uint64_t region_store_synced(const struct region_store *rs, uint64_t store)
@@ -484,12 +469,13 @@ uint64_t region_store_synced(const struct region_store *rs, uint64_t store)
 
 void region_store_unreachable(struct region_store *rs, uint64_t store)
 {
+    region_heartbeat_cut(rs, store);
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
         raft_id peer = region_meta_peer(&r->meta, store);
         if (r->role == RAFT_FOLLOWER && peer != RAFT_NONE && peer == r->lead) {
             r->ticks.leader_cut = rs->ticks;
-            campaign_soon(r);
+            region_campaign_soon(r);
         }
         if (r->role == RAFT_LEADER && peer != RAFT_NONE) {
             raft_unreachable(r->raft, peer);

@@ -278,7 +278,7 @@ TEST(late_response_from_before_a_restart_confirms_no_read)
                                   .raft = { .type = RAFT_MSG_READ,
                                             .from = r->peer,
                                             .to = info_of(m, 1).peer_id,
-                                            .ctx = r->reads.round + 1 } };
+                                            .ctx = f->regions->rounds.last + 1 } };
     /* `ask` stands for a request that `f` has sent before this crash */
     machine_crash(f, SIM_CRASH_KILL);
     machine_boot(f);

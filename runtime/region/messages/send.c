@@ -20,10 +20,16 @@ struct region_link *region_link_of(struct region_store *rs, uint64_t store)
     link->received = rs->ticks;
     list_init(&link->node);
     region_safe_link_open(rs, &link->safe);
+    region_rounds_link_open(rs, &link->rounds);
     list_init(&link->flow.line);
     map_init(&link->flow.waiting, /* seed */ store);
     rs->links.items[rs->links.count++] = link;
     return link;
+}
+
+static struct buf *batch_for_urgent(struct region_store *rs, struct region_link *link)
+{
+    return rs->config.transport.load != NULL ? &link->urgent : &link->out;
 }
 
 /* Completes one of the two batches for another store, and sends it. */
@@ -39,6 +45,8 @@ static void send_batch(struct region_store *rs, struct region_link *link, struct
     status.starts = storage_starts(rs->store)->count;
     region_background_report(rs, &status);
     status.disk = region_disk_space_report(rs);
+    if (batch == batch_for_urgent(rs, link) && batch->len < REGION_BATCH_MAX / 2)
+        region_rounds_report(rs, link, &status);
     /* if memory runs out, the batch is sent without the status */
     (void)!region_batch_end(batch, &status);
     rs->stats.batches_out++;
@@ -70,11 +78,6 @@ static bool is_urgent(const struct region_message *m)
     default:
         return false;
     }
-}
-
-static struct buf *batch_for_urgent(struct region_store *rs, struct region_link *link)
-{
-    return rs->config.transport.load != NULL ? &link->urgent : &link->out;
 }
 
 /* Fills in the entries that the message names by index. Returns false if one of them is not in memory. */
@@ -208,10 +211,12 @@ void region_send_close(struct region_store *rs)
     for (size_t i = 0; i < rs->links.count; i++) {
         buf_free(&rs->links.items[i]->out);
         region_safe_link_close(&rs->links.items[i]->safe);
+        region_rounds_link_close(&rs->links.items[i]->rounds);
         buf_free(&rs->links.items[i]->urgent);
         region_flow_free(&rs->links.items[i]->flow);
         free(rs->links.items[i]);
     }
     free(rs->links.items);
+    buf_free(&rs->rounds.answer);
     region_batch_reader_free(&rs->links.reader);
 }

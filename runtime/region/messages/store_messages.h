@@ -4,6 +4,7 @@
 
 #include "time/clock.h"
 #include "flow.h"
+#include "requests/read_rounds.h"
 #include "requests/throttle.h"
 #include "region/message.h"
 #include "time/safe_time.h"
@@ -28,7 +29,8 @@ struct region_link {
     bool shared;
     /* this store shares no region with any store, and compares its clock with the other store's */
     bool asks_time;
-    bool lost; /* nothing has arrived from the other store for longer than an election timeout */
+    bool lost;   /* nothing has arrived from the other store for longer than an election timeout */
+    bool is_cut; /* messages to it were lost, and nothing has arrived since */
     /* The times that the other store has reported, as offsets from our steady clock, in microseconds. `clock`: its
      * wall clock. `stamp`: its hybrid logical clock. `certain`: its region_hlc_certain(). */
     struct region_recent_max clock, stamp, certain;
@@ -38,6 +40,7 @@ struct region_link {
     uint64_t off_since; /* env_now() since when the wall clocks differ; 0: they agree */
     uint64_t off_logged_ns; /* env_now() when the difference was logged; 0: it was not */
     struct region_safe_link safe;
+    struct region_rounds_link rounds;
 };
 
 /* The links to all stores with which this one has exchanged messages. */
@@ -80,7 +83,9 @@ void region_heartbeat_find_stores(struct region_store *rs);
 /* Notes that a batch has arrived from `store`, so that it does not count as lost. `starts` is from the batch's status:
  * if it shows that `store` has restarted, wakes the regions that were led there. */
 void region_heartbeat_received(struct region_store *rs, uint64_t store, uint64_t starts);
-/* Returns true if the region had no request for a while. */
+/* Notes that messages to `store` were lost. Its connections may have closed, because it has stopped. */
+void region_heartbeat_cut(struct region_store *rs, uint64_t store);
+/* Returns true if for a while the region had no request that needs its Raft group. */
 bool region_is_unused(const struct region *r);
 /* Returns true if the region's log got an entry with data within the last election timeout. */
 bool region_is_being_written(const struct region *r);

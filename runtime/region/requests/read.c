@@ -2,15 +2,15 @@
  * committed when the read arrived.
  *
  *   region_get
- *       |--no lease--> unconfirmed      until a round of ReadIndex has ended, one for all reads of a turn (thesis 6.4)
- *       |                   v
+ *       |--no lease--> unconfirmed      until a round has ended, one for all reads of a turn: between stores
+ *       |                   v           (read_rounds.h), or else the group's own round of ReadIndex (thesis 6.4)
  *       |--lease------> confirmed       until the index of the read is applied
  *       |                   v
  *       '--lease, applied--> value from memory, or else from disk in a READ lane --> done
  *
  * The index of a read is the commit index at its arrival, or a later one. So the read sees all writes that clients know
- * to be done, because a write is acknowledged only after its commit. A lease replaces the round of ReadIndex, but never
- * the wait for apply.
+ * to be done, because a write is acknowledged only after its commit. A lease replaces the round, but never the wait
+ * for apply. A round of either kind confirms the reads of all earlier rounds too.
  *
  * A stale read may be served by any replica. If its safe time (safe_time.h) is late enough, it answers at once.
  * Otherwise it requests the commit index from the leader, and waits until this index is applied. A replica that is far
@@ -28,6 +28,7 @@
 
 enum {
     REPEAT_TICKS = 5,     /* a follower repeats its request to the leader after this time */
+    ANSWER_TICKS = 2,     /* after this time, ReadIndex helps out a round between stores */
     BEHIND_ELECTIONS = 2, /* election timeouts: a safe time of this age is far behind */
 };
 
@@ -147,6 +148,8 @@ static bool has_lease(struct region *r, uint64_t now)
         return false;
     if (region_is_alone(r))
         return r->led_term != 0;
+    if (r->rs->config.without_leases)
+        return false;
     /* most reads find the time up to date, and so cause no work at the end of the turn */
     if (!list_linked(&r->awake) || r->ticks.given_to_raft != r->rs->ticks ||
         now >= r->rs->ticker.due)
@@ -160,7 +163,8 @@ static bool has_lease(struct region *r, uint64_t now)
 static bool wait_for(struct region *r, struct region_wait *w, uint32_t ns, bool is_new_enough,
                      uint64_t now, uint64_t deadline, void (*then)(struct region_wait *w, err_t rc))
 {
-    r->ticks.last_request = r->rs->ticks;
+    if (r->role != RAFT_LEADER || !region_rounds_are_used(r->rs))
+        r->ticks.last_request = r->rs->ticks;
     *w = (struct region_wait){ .region = r, .ns = ns, .deadline = deadline, .done = then };
     list_init(&w->node);
     if (is_new_enough)
@@ -192,26 +196,56 @@ static bool needs_repeat(const struct region *r)
     return r->role != RAFT_LEADER && r->rs->ticks - r->reads.round_at >= REPEAT_TICKS;
 }
 
+/* Returns true if reads wait whose only rounds are between stores. */
+static bool waits_for_stores(const struct region *r)
+{
+    return !list_empty(&r->reads.unconfirmed) && r->reads.round > r->reads.raft_round;
+}
+
 void region_read_request_index(struct region *r)
 {
-    if (list_empty(&r->reads.unconfirmed) || (r->role != RAFT_LEADER && r->lead == RAFT_NONE))
+    struct region_reads *reads = &r->reads;
+    if (list_empty(&reads->unconfirmed))
+        reads->needs_round = reads->needs_raft_round = false;
+    if (list_empty(&reads->unconfirmed) || (r->role != RAFT_LEADER && r->lead == RAFT_NONE))
         return;
-    struct region_wait *newest = container_of(r->reads.unconfirmed.prev, struct region_wait, node);
-    if ((newest->round != 0 && !needs_repeat(r)) ||
-        raft_read_index(r->raft, r->reads.round + 1) != ERR_OK)
-        /* Either all reads already belong to a round of ReadIndex, or Raft has refused to start one. After a refusal
-         * the next turn tries again. */
+    struct region_wait *newest = container_of(reads->unconfirmed.prev, struct region_wait, node);
+    if (newest->round != 0 && !reads->needs_round && !reads->needs_raft_round && !needs_repeat(r))
         return;
-    r->reads.round++;
-    r->reads.round_at = r->rs->ticks;
+    uint64_t round = ++r->rs->rounds.last;
+    bool asks_stores = !reads->needs_raft_round && region_rounds_ask(r);
+    if (!asks_stores) {
+        if (raft_read_index(r->raft, round) != ERR_OK)
+            return; /* the next turn tries again */
+        reads->raft_round = round;
+        reads->round_at = r->ticks.last_request = r->rs->ticks;
+    }
+    reads->round = round;
+    reads->needs_round = reads->needs_raft_round = false;
     /* the reads without a round are at the end of the list */
-    for (struct list *node = r->reads.unconfirmed.prev; node != &r->reads.unconfirmed;
+    for (struct list *node = reads->unconfirmed.prev; node != &reads->unconfirmed;
          node = node->prev) {
         struct region_wait *w = container_of(node, struct region_wait, node);
         if (w->round != 0)
             break;
-        w->round = r->reads.round;
+        w->round = round;
+        w->index = asks_stores ? raft_commit(r->raft) : 0;
     }
+}
+
+void region_read_ask_again(struct region *r)
+{
+    if (!waits_for_stores(r))
+        return;
+    r->reads.needs_round = true;
+    region_schedule(r);
+}
+
+/* Lets the Raft group find out whether this replica still leads. */
+static void fall_back_to_raft(struct region *r)
+{
+    r->reads.needs_raft_round = true;
+    region_schedule(r);
 }
 
 /* Moves a read to r->reads.confirmed, which is in the order of indexes. Reads with a greater index may already be
@@ -226,21 +260,36 @@ static void move_to_confirmed(struct region *r, struct region_wait *w)
     list_push_back(at, &w->node);
 }
 
-void region_read_confirmed(struct region *r, const struct raft_read *read)
+/* Confirms the reads up to `round`. Those without an index get `index`. */
+static void confirm(struct region *r, uint64_t round, raft_index index)
 {
-    /* read->ctx is the number of a round of ReadIndex. If this replica has not started that round, the response is for
-     * a request from before a restart, or from an earlier replica on this store. */
-    if (read->ctx <= r->reads.round_base || read->ctx > r->reads.round)
-        return;
     while (!list_empty(&r->reads.unconfirmed)) {
         struct region_wait *w = container_of(r->reads.unconfirmed.next, struct region_wait, node);
-        if (w->round == 0 || w->round > read->ctx)
+        if (w->round == 0 || w->round > round)
             break;
-        assert(w->round > r->reads.round_base && w->index == 0);
-        w->index = read->index;
+        w->index = w->index != 0 ? w->index : index;
         move_to_confirmed(r, w);
     }
     region_read_applied(r);
+}
+
+void region_read_confirmed(struct region *r, const struct raft_read *read)
+{
+    /* If this replica has not started the round, the response is for a request from before a restart. */
+    if (read->ctx <= r->reads.raft_round)
+        confirm(r, read->ctx, read->index);
+}
+
+void region_read_answered(struct region *r, raft_id peer, raft_term term, uint64_t round)
+{
+    uint64_t confirmed;
+    if (!raft_read_term_seen(r->raft, peer, term, round, &confirmed)) {
+        if (waits_for_stores(r))
+            fall_back_to_raft(r);
+        return;
+    }
+    assert(confirmed <= r->rs->rounds.last && r->role == RAFT_LEADER && r->hs.term == term);
+    confirm(r, confirmed, raft_commit(r->raft));
 }
 
 void region_read_applied(struct region *r)
@@ -261,7 +310,7 @@ void region_read_deposed(struct region *r)
         list_splice(&unanswered, &r->reads.unconfirmed);
     while (!list_empty(&unanswered))
         end_wait(container_of(unanswered.next, struct region_wait, node), ERR_NOT_LEADER);
-    /* The reads that are left need a new round of ReadIndex if this replica is elected. */
+    /* The reads that are left need a new round, and a new index, if this replica is elected. */
     list_for_each(node, &r->reads.unconfirmed)
         container_of(node, struct region_wait, node)->round = 0;
 }
@@ -275,12 +324,27 @@ static void expire_waits(struct list *waits, uint64_t now)
     }
 }
 
+/* Notices a round between stores that gets no answer: a batch was lost, or this store is cut off. */
+static void watch_round(struct region *r)
+{
+    struct region_reads *reads = &r->reads;
+    uint64_t oldest = container_of(reads->unconfirmed.next, struct region_wait, node)->round;
+    if (oldest <= reads->raft_round || oldest > reads->watched) {
+        reads->watched = reads->round;
+        reads->watched_at = r->rs->ticks;
+    } else if (r->rs->ticks - reads->watched_at >= ANSWER_TICKS) {
+        fall_back_to_raft(r);
+    }
+}
+
 void region_read_expire(struct region *r, uint64_t now)
 {
     if (r->lead == RAFT_NONE)
         region_read_deposed(r);
     if (!list_empty(&r->reads.unconfirmed) && needs_repeat(r))
         region_schedule(r);
+    if (waits_for_stores(r))
+        watch_round(r);
     expire_waits(&r->reads.unconfirmed, now);
     expire_waits(&r->reads.confirmed, now);
 }

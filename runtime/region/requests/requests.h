@@ -30,14 +30,17 @@ struct region_writes {
 };
 
 struct region_reads {
-    struct list unconfirmed; /* struct region_wait: these wait for a round of ReadIndex */
-    struct list confirmed;   /* struct region_wait: these wait until their index is applied */
-    /* Rounds are numbered from `round_base` + 1. The base is random, so that a late response from before a restart
-     * matches no round. */
-    uint64_t round_base;
-    uint64_t round;    /* the last round that was started */
-    uint64_t round_at; /* rs->ticks when it was started */
-    unsigned running;  /* jobs in a lane that read rows of the region */
+    struct list
+        unconfirmed; /* struct region_wait: these wait for a round, in the order of their rounds */
+    struct list confirmed; /* struct region_wait: these wait until their index is applied */
+    /* Numbers of rounds (rs->rounds.last): the last one of this region, and its last one of ReadIndex. */
+    uint64_t round, raft_round;
+    uint64_t round_at; /* rs->ticks when `raft_round` was started */
+    /* A round between stores that was unanswered at rs->ticks `watched_at`. */
+    uint64_t watched, watched_at;
+    /* the unconfirmed reads need another round: of any kind, or of ReadIndex */
+    bool needs_round, needs_raft_round;
+    unsigned running; /* jobs in a lane that read rows of the region */
 };
 
 /* Turns queued writes into log entries. */
@@ -60,15 +63,19 @@ void region_propose_close(struct region_store *rs);
  * passes, the leader changes or the region leaves this store. `w` must stay valid until `then` is called. */
 bool region_read_wait(struct region *r, struct region_wait *w, uint64_t deadline,
                       void (*then)(struct region_wait *w, err_t rc));
-/* Starts a round of ReadIndex for the reads that need one. */
+/* Starts a round for the reads that need one: between stores (read_rounds.h), or else of ReadIndex. */
 void region_read_request_index(struct region *r);
+/* Called when a store has answered that `peer` had `term` after `round` began. RAFT_NONE: it has no member. */
+void region_read_answered(struct region *r, raft_id peer, raft_term term, uint64_t round);
+/* Called when a store is late with its answer: if reads wait for a round between stores, they get another one. */
+void region_read_ask_again(struct region *r);
 /* Called when a round of ReadIndex has ended: the reads of that round may be answered when read->index is applied. */
 void region_read_confirmed(struct region *r, const struct raft_read *read);
 /* Called when the applied index has grown: continues the reads that waited for it. */
 void region_read_applied(struct region *r);
 /* Called when the role or the leader has changed and this replica does not lead: ends the reads that wait for a round
- * of ReadIndex, unless region_awaits_leader(). */
+ * to end, unless region_awaits_leader(). */
 void region_read_deposed(struct region *r);
-/* Ends the reads whose deadline has passed. Repeats a round of ReadIndex that the leader has not answered. */
+/* Ends the reads whose deadline has passed. Starts a round of ReadIndex if the last round has no answer for long. */
 void region_read_expire(struct region *r, uint64_t now);
 void region_read_end(struct region *r, err_t rc); /* ends all waiting reads with this error */
