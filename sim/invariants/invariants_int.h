@@ -40,6 +40,12 @@ struct seen_replica {
     raft_term damaged_in; /* its term when that was first seen */
     bool is_compared;     /* with another replica, since it was opened or its holes changed */
     uint64_t compare_at;  /* the store's turn from which on it is compared again */
+    /* On the leader of `term`: member `peer` had a later term when `round` was the store's last one. */
+    struct left_term {
+        raft_term term;
+        raft_id peer;
+        uint64_t round;
+    } left;
 };
 
 /* A region in the engine. */
@@ -114,6 +120,8 @@ void invariants_of_healing(struct watched *w);
 void invariants_of_rows(struct watched *w, const struct region *r, struct seen_replica *seen);
 void invariants_of_rows_at_end(const struct watched *w);
 void invariants_of_leases(const struct watched *w, const struct region *r);
+void invariants_of_rounds(const struct watched *w, const struct region *r,
+                          struct seen_replica *seen);
 void invariants_of_batches(void *watched, struct bytes keys, bool has_range);
 void invariants_of_changes(struct watched *w);
 void invariants_of_changes_in_batch(struct watched *w, struct bytes keys);

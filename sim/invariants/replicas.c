@@ -167,6 +167,7 @@ static void check_replica(struct watched *w, const struct region *r, bool is_tho
         check_engine(w, r);
     if (!w->all->may_diverge) {
         invariants_of_leases(w, r);
+        invariants_of_rounds(w, r, seen);
         invariants_of_rows(w, r, seen);
     }
     seen->applied = r->applied;

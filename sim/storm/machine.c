@@ -183,6 +183,8 @@ static bool open_store(struct storm_machine *m)
     if (rc == ERR_OK) {
         invariants_watch(s->invariants, m->world, m->regions);
         set_others(m);
+        /* as in an upgrade, the stores of some runs do not all use rounds */
+        region_store_allow_rounds(m->regions, s->seed % 7 != 3 || storm_chance(s, 50 * PERCENT));
     }
     if (rc == ERR_OK && s->has_nodes)
         storm_node_open(m);

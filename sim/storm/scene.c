@@ -484,6 +484,7 @@ void storm_scene_play_some(struct storm *s)
         storm_scene_stall_copy,
         storm_scene_vote_late,
         storm_scene_respond_late,
+        storm_scene_answer_late,
         storm_scene_lead_in_vain,
         storm_scene_miss_split,
         /* the following ones change the peers of regions, so they would hinder the scenes above */

@@ -653,6 +653,9 @@ void storm_scene_vote_late(struct storm *s, const struct storm_leader *l);
 void storm_scene_read_beside_deposed(struct storm *s, const struct storm_leader *l);
 /* Delays the last responses to a leader, and cuts it off. Clients read from it as soon as there is another leader. */
 void storm_scene_respond_late(struct storm *s, const struct storm_leader *l);
+/* Stops a leader, often with its clocks, while the answer to its last read is under way. When it resumes, it gets more
+ * reads, and no messages of its group. */
+void storm_scene_answer_late(struct storm *s, const struct storm_leader *l);
 /* Lets a leader log a split and win more elections, while its entries reach nobody. Then another leader changes the
  * region, and deletes so many entries that the first one needs a snapshot. */
 void storm_scene_lead_in_vain(struct storm *s, const struct storm_leader *l);
