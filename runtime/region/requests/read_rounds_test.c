@@ -121,8 +121,8 @@ TEST(read_rounds_that_are_lost_are_replaced_by_read_index)
     cluster_free(c);
 }
 
-/* The leader hibernates, and its machine stops with its clocks. So it learns only from the answer that it was replaced.
- * `has_asked`: the answer to an earlier read arrives first, and has the old term. */
+/* The leader hibernates, and its machine stops. So it learns only from the answer that it was replaced.
+ * `has_asked`: its clocks stop too, and the answer to an earlier read arrives first, with the old term. */
 static void read_after_pause(bool has_asked)
 {
     struct cluster *c = cluster_with_rounds(904, MEMBERS);
@@ -143,12 +143,15 @@ static void read_after_pause(bool has_asked)
         }
     }
     m->isolated = true;
-    sim_world_pause(m->world, 5 * SECOND);
-    sim_world_step_wall(m->world, 5 * SECOND);
+    if (has_asked)
+        sim_world_pause(m->world, 5 * SECOND);
+    else /* a store whose clocks stood still would refuse the next answer for its stamp */
+        sim_world_freeze(m->world, 5 * SECOND);
     run_for(c, 3 * SECOND);
     CHECK_EQ(put_now(c, leader(c), "k", "new"), ERR_OK);
     while (sim_world_frozen(m->world))
         run_for(c, MS / 10);
+    run_for(c, 5 * MS); /* the batches from the time of the pause are lost */
     CHECK(info_of(m, 1).leads && info_of(m, 1).asleep);
     get_start(m, &late);
     if (has_asked) {
