@@ -645,7 +645,7 @@ static void paused_or_ended(struct procedure_job *job)
     assert(a->state == RUNNING);
     if (!fiber_has_function(a->ticket.runner->fiber)) {
         procedure_return_runner(&a->call->owner->runners, &a->ticket);
-        if (a->is_large)
+        if (a->is_large && a->view.failure.code == ERR_OK) /* an outage says nothing of its pace */
             procedure_note_large_run(a->call, a->run_began);
         if (goes_on(a))
             conclude(a);
@@ -882,7 +882,7 @@ void procedure_run_alone(struct procedure_call *c, bool is_guess)
         .is_large = c->last.kind == PROCEDURE_LARGE,
         .is_ordered = c->last.kind == PROCEDURE_LARGE && c->last.has_read_time,
         .wants_snapshot = c->last.kind == PROCEDURE_SNAPSHOT,
-        .ticket.item = { .place.due = c->turn.due, .ns = c->ns },
+        .ticket = { .item = { .place.due = c->turn.due, .ns = c->ns }, .call = c },
         .line_end.fire = line_ended,
         .claims = { .txn = p->txn, .ns = c->ns, .since = c->since },
         .polls = { p, .changed.fire = changed, .place.due = c->turn.due }

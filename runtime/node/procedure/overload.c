@@ -1,5 +1,6 @@
 #include "overload.h"
 
+#include "base/container.h"
 #include "base/duration.h"
 
 #define BRIEF_NS (250 * MS) /* a call that has waited less runs even if its caller has gone */
@@ -53,30 +54,47 @@ void procedure_note_large_run(const struct procedure_call *c, uint64_t began)
     procedure_habit_note_large(habit_of(c), began, env_now(c->owner->node->env));
 }
 
-/* Returns how long a large call will probably run. 0: that is not known, or the call must run anyway. */
+/* Returns how long a large call will probably run. 0: that is not known. */
+static uint64_t large_ns(const struct procedure_call *c)
+{
+    return procedure_habit_large_ns(habit_of(c), env_now(c->owner->node->env));
+}
+
+/* The same, but 0 also if the call must run anyway. */
 static uint64_t expected_ns(const struct procedure_call *c)
 {
-    return may_be_refused(c) && !c->owner->stopped
-               ? procedure_habit_large_ns(habit_of(c), env_now(c->owner->node->env))
-               : 0;
+    return may_be_refused(c) && !c->owner->stopped ? large_ns(c) : 0;
+}
+
+/* Returns how long the other calls of its namespace in the line will probably run, each at its own procedure's pace. */
+static uint64_t wait_in(const struct procedure_call *c, const struct fair_queue *line)
+{
+    const struct heap *items = &fair_line_of(line, c->ns)->items;
+    uint64_t sum = 0;
+    for (size_t i = 0; i < items->count; i++) {
+        const struct procedure_ticket *t =
+            container_of(items->nodes[i], struct procedure_ticket, item.place);
+        sum += t->call != c ? large_ns(t->call) : 0;
+    }
+    return sum;
 }
 
 /* The quarter is for the call's commit. */
-static bool misses_deadline(const struct procedure_call *c, size_t runs)
+static bool misses_deadline(const struct procedure_call *c, uint64_t wait_ns)
 {
     uint64_t ns = expected_ns(c);
-    return ns != 0 && env_now(c->owner->node->env) + runs * ns + ns / 4 > c->deadline;
+    return ns != 0 && env_now(c->owner->node->env) + wait_ns + ns + ns / 4 > c->deadline;
 }
 
 bool procedure_would_end_late(const struct procedure_call *c)
 {
-    return misses_deadline(c, /* runs */ 1);
+    return misses_deadline(c, /* wait_ns */ 0);
 }
 
 /* A call that comes back has its place, ahead of most others. */
 bool procedure_is_late_for(const struct procedure_call *c, const struct fair_queue *line)
 {
-    return misses_deadline(c, fair_line_of(line, c->ns)->items.count) && c->message->place == 0;
+    return misses_deadline(c, wait_in(c, line)) && c->message->place == 0;
 }
 
 /* A call that should end in time stays longer, because after a return it would run in a batch again. */

@@ -17,6 +17,8 @@ struct procedure_runner {
     struct procedure_states states;
 };
 
+struct procedure_call;
+
 struct procedure_turns {
     uint32_t free;
     struct fair_queue line;
@@ -25,6 +27,7 @@ struct procedure_turns {
 
 struct procedure_ticket {
     struct fair_item item;                            /* set by its owner */
+    const struct procedure_call *call;                /* the owner */
     void (*granted)(struct procedure_ticket *ticket); /* also if the node stops */
     struct procedure_runner *runner;                  /* NULL after `granted`: there is none */
     struct procedure_turns *turns; /* it has one of them, or is in their line; NULL: neither */

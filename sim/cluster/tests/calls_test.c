@@ -259,6 +259,8 @@ static unsigned start_with_long_procedure(void)
     static const char *const files[][2] = {
         { "procedures/long.lua",
           "return function(tx, key) tx:add(key, 1) for _ = 1, 9e6 do end return 'done' end" },
+        { "procedures/slow.lua", /* it pauses for its read */
+          "return function(tx, key) tx:add(key, 1) for _ = 1, 9e6 do end tx:get('z') end" },
     };
     struct region_info info;
     start();
@@ -267,7 +269,7 @@ static unsigned start_with_long_procedure(void)
         sim_cluster_node_config(cluster, i)->procedures.instructions = 20000000;
     }
     sim_cluster_run(cluster, 15 * SECOND);
-    push(files, 1);
+    push(files, 2);
     return leader_at('c', &info);
 }
 
@@ -303,13 +305,14 @@ struct long_call {
     struct asked asked;
     struct buf body;
     uint64_t began;
+    bool is_slow;
 };
 
 /* Like a client, it comes back with a new number and its place if it was sent back from the line. */
 static void send_long_call(struct long_call *c, unsigned leader, uint64_t seq)
 {
     struct env *env = sim_cluster_client_env(cluster, 0);
-    PbCallRequest *q = request("long", "c", seq);
+    PbCallRequest *q = request(c->is_slow ? "slow" : "long", "c", seq);
     c->began = c->began != 0 ? c->began : env_now(env);
     q->place = c->asked.place;
     buf_clear(&c->body);
@@ -325,14 +328,60 @@ static void send_long_call(struct long_call *c, unsigned leader, uint64_t seq)
     net_ask(env, &c->asked.ask);
 }
 
+static void set_read_time(uint64_t ns)
+{
+    for (unsigned i = 0; i < STORES; i++)
+        sim_world_set_lane_time(sim_cluster_world(cluster, i), ENV_LANE_READ, ns, ns);
+}
+
+/* Sends calls at once, the slow ones last, and returns how many are done. */
+static unsigned run_burst(unsigned leader, unsigned count, unsigned slow, unsigned *seq)
+{
+    struct long_call *calls = must_calloc(count, sizeof *calls);
+    unsigned done = 0;
+    for (unsigned i = 0; i < count; i++) {
+        calls[i].is_slow = i >= count - slow;
+        send_long_call(&calls[i], leader, ++*seq);
+        sim_cluster_run(cluster, 5 * MS);
+    }
+    for (struct long_call *c = calls; c < calls + count; c++) {
+        while (!c->asked.has_ended)
+            sim_cluster_run(cluster, 10 * MS);
+        done += c->asked.code == ERR_OK;
+        buf_free(&c->body);
+    }
+    free(calls);
+    return done;
+}
+
+TEST(slow_large_call_is_not_refused_behind_quick_ones)
+{
+    unsigned leader = start_with_long_procedure(), seq = 0;
+    set_read_time(400 * MS); /* so the slow one is expected to run for more than a second */
+    for (int i = 0; i < 2; i++)
+        CHECK_EQ(run_burst(leader, 1, /* slow */ 1, &seq), 1);
+    set_read_time(20 * MS);
+    CHECK_EQ(run_burst(leader, 7, /* slow */ 1, &seq), 7);
+    end_with("c=9 ");
+}
+
+TEST(large_calls_are_not_refused_because_of_runs_that_have_failed)
+{
+    unsigned leader = start_with_long_procedure(), seq = 0;
+    set_read_time(2100 * MS); /* so the deadline passes in the middle of a run */
+    for (int i = 0; i < 2; i++)
+        CHECK_EQ(run_burst(leader, 1, /* slow */ 1, &seq), 0);
+    set_read_time(5 * MS);
+    CHECK_EQ(run_burst(leader, 3, /* slow */ 3, &seq), 3);
+    end_with("c=3 ");
+}
+
 TEST(overload_of_large_calls_is_refused_early)
 {
     enum { CALLS = 30, TICKS = 20 /* between two calls */ };
     struct long_call calls[CALLS] = { 0 };
     unsigned leader = start_with_long_procedure(), done = 0, refused = 0, seq = 0;
-    for (unsigned i = 0; i < STORES;
-         i++) /* so a call has its turn for twice the time between two */
-        sim_world_set_lane_time(sim_cluster_world(cluster, i), ENV_LANE_READ, 160 * MS, 160 * MS);
+    set_read_time(160 * MS); /* so a call has its turn for twice the time between two */
     for (unsigned tick = 0; tick < CALLS * TICKS + LONG_TIMEOUT_MS / 10; tick++) {
         for (unsigned i = 0; i < CALLS; i++)
             if (tick == i * TICKS || calls[i].asked.is_in_line)
