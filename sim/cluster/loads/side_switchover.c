@@ -192,8 +192,11 @@ static void start(struct switchover *s, int state, const char *command)
     s->program = sim_program_start(side_changes_runner(s->load.all), &watcher, s, "%s", command);
 }
 
+/* Some stops begin while a store is down. It must not be passed over. */
 static void stop_writes(struct switchover *s)
 {
+    if (!s->is_last && prng_chance(&s->load.prng, 1, 4))
+        sim_cluster_crash(s->load.cluster, side_random_node(&s->load), SIM_CRASH_KILL, 8 * SECOND);
     start(s, STOPPING, "backup stop-writes --repository " SITE_REPOSITORY);
 }
 

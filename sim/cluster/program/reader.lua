@@ -11,7 +11,8 @@ function reader.run_thread(line)
   local repo, read = contents.open_to_read { repository = line.words[2], key = line.words[3] }, nil
   while true do
     local folder, name = cli.primitive('simulator', { file = read }):match '([^/]*)/([^/]*)$' -- waits for the next path
-    local file = archive.file_named({ name = folder }, name) or error('no change file has the name ' .. name)
+    local place = { name = folder } ---@type table
+    local file = archive.file_named(place, name) or error('no change file has the name ' .. name)
     archive.read(repo, { file }, function(_, changes)
       read = {
         start = u64(folder:match '%d+$'), from = file.from, to = file.to, from_ms = file.from_ms, to_ms = file.to_ms,
