@@ -43,7 +43,8 @@ struct changes {
     uint64_t dropped_bytes;
     struct buf notes; /* the oldest first */
     bool notes_are_saved, has_rows;
-    bool has_failed, had_no_room;                 /* the last sync */
+    bool has_lost_block;          /* since the last sync, in a file that may be the open one */
+    bool has_failed, had_no_room; /* the last sync */
     struct changes_block *blocks, *blocks_memory; /* `blocks` advances when one is dropped */
     size_t block_count, block_cap;
     struct changes_unreadable {

@@ -360,6 +360,24 @@ TEST(a_corrupt_file_raises_the_floor_and_a_wrong_position_does_not)
     fixture_free(&f);
 }
 
+TEST(new_changes_go_to_a_new_file_once_a_read_has_missed_the_open_one)
+{
+    struct fixture f = keeping(1, &waiting);
+    struct found found;
+    uint64_t at;
+    put(&f, 0, 200);
+    uint64_t from = kept(&f).last_stamp;
+    char *path = changes_path_at(&f.store->changes, 0, &at);
+    CHECK_EQ(f.store->changes.file_count, 1);
+    CHECK_EQ(sim_disk_remove_name(f.disk, path), ERR_OK);
+    free(path);
+    CHECK_EQ(read_all(&f, storage_changes_cursor(f.store, 0, UINT64_MAX), &found), ERR_NOT_FOUND);
+    put(&f, 200, 210);
+    CHECK_EQ(read_all(&f, storage_changes_cursor(f.store, from, UINT64_MAX), &found), ERR_OK);
+    CHECK_EQ(found.count, 10);
+    fixture_free(&f);
+}
+
 TEST(a_change_may_be_larger_than_a_block)
 {
     struct fixture f = fixture_new(1);

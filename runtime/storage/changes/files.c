@@ -1,7 +1,7 @@
 /* Writes, deletes and finds the files of the change log (changes_int.h has their format).
  *
- * A file ends where the next one begins. It is synced before that is created, and gets no records after an error or a
- * start. */
+ * A file ends where the next one begins. It is synced before that is created, and gets no records after an error, a
+ * lost block or a start. */
 #include <inttypes.h>
 
 #include "base/array.h"
@@ -191,7 +191,11 @@ void storage_changes_sync(struct storage *store)
     uint64_t start = changes_start(c), written = c->written, limit = changes_disk_limit(store);
     c->sealed = limit != 0 ? c->end : c->sealed;
     c->needs_sync = false;
+    bool has_lost_block = c->has_lost_block;
+    c->has_lost_block = false;
     env_lock_leave(c->lock);
+    if (has_lost_block) /* if the open file was deleted, all further blocks would be lost too */
+        close_file(c);
     err_t rc = remove_files(store, start, &e);
     if (rc == ERR_OK && (wants_directory || !c->needs_sync)) /* else files are left to delete */
         rc = set_directory(store, wants_directory, &e);

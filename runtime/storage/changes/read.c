@@ -132,6 +132,7 @@ err_t storage_changes_read(struct storage *store, struct storage_changes_cursor 
     bool is_lost = rc == ERR_CORRUPTION && is_corrupt(&r);
     env_lock_enter(c->lock);
     is_lost = (stays_unreadable(&r, rc) || is_lost) && changes_start(c) <= r.block;
+    c->has_lost_block |= is_lost;
     while (is_lost && changes_start(c) <= r.block)
         changes_drop_oldest(c);
     env_lock_leave(c->lock);
