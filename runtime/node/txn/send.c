@@ -105,6 +105,7 @@ struct proposed {
     struct bytes body;
     struct command command;
     struct region_write write;
+    enum txn_test test;
     struct txn_precheck precheck;
     struct txn_recheck recheck;
 };
@@ -157,6 +158,16 @@ static void rechecked(struct txn_recheck *c, err_t rc, uint32_t index)
     answer(p, &(struct txn_result){ rc, index, .hlc = p->write.hlc });
 }
 
+/* Apply has refused checks because of a lock. That entry has raised the region's stamp, so reads can do the rest. */
+static void waited(struct txn_precheck *c, const struct txn_result *r)
+{
+    struct proposed *p = container_of(c, struct proposed, precheck);
+    if (r != NULL)
+        answer(p, r);
+    else
+        txn_recheck(p->txn, &p->recheck);
+}
+
 static void proposed_ended(struct region_write *w)
 {
     struct proposed *p = container_of(w, struct proposed, write);
@@ -170,7 +181,11 @@ static void proposed_ended(struct region_write *w)
                                            .keeps_overdue = step.version != 0,
                                            .deadline = w->deadline,
                                            .done = rechecked };
-        txn_recheck(p->txn, &p->recheck);
+        p->precheck = (struct txn_precheck){ &p->command, w->deadline, .done = waited };
+        if (step.lock.attempt != 0)
+            txn_precheck(p->txn, &p->precheck);
+        else
+            txn_recheck(p->txn, &p->recheck);
     } else if (r != NULL && r->no_room && !r->committed) {
         refuse(p, ERR_SERVER_IS_BUSY, "too many large replies are being repeated: try again soon",
                TXN_BACKOFF_MS);
@@ -184,11 +199,13 @@ static void proposed_ended(struct region_write *w)
     }
 }
 
-static void prechecked(struct txn_precheck *c, bool has_passed)
+static void prechecked(struct txn_precheck *c, const struct txn_result *r)
 {
     struct proposed *p = container_of(c, struct proposed, precheck);
-    if (has_passed)
-        answer(p, &(struct txn_result){ .rc = ERR_OK, .hlc = c->hlc });
+    if (r != NULL)
+        answer(p, r);
+    else if (p->test == TXN_PROBE)
+        answer(p, &(struct txn_result){ .rc = ERR_OK });
     else
         region_propose(p->txn->node->regions, &p->write);
 }
@@ -235,8 +252,10 @@ static void propose(struct proposed *p, uint64_t hlc, uint64_t since, bool may_g
     p->precheck = (struct txn_precheck){ &p->command, w->deadline, .done = prechecked };
     if (w->rc != ERR_OK)
         proposed_ended(w);
-    else if (hlc == 0 && above != 0) /* the checks of a call */
+    else if (p->test != TXN_BY_LOG || (hlc == 0 && above != 0))
         txn_precheck(t, &p->precheck);
+    else if (txn_must_yield(t, &p->command))
+        answer(p, &(struct txn_result){ .rc = ERR_KEY_LOCKED });
     else
         region_propose(t->node->regions, w);
 }
@@ -253,6 +272,7 @@ void txn_handle_step(void *self, const struct node_call *call)
         return;
     }
     p->body = from_pb(q->command);
+    p->test = q->test <= TXN_PROBE ? q->test : TXN_BY_LOG;
     w->rc = command_decode(COMMAND_TXN, p->body, &p->command, &w->error);
     propose(p, q->hlc, q->since, /* may_grow */ !q->when_full);
 }
@@ -318,6 +338,7 @@ static void run_here(struct fan_out_part *part)
     p->call.served = node_calls_find(&n->calls, NET_TXN_STEP);
     p->call.began = env_now(n->env);
     p->part = part;
+    p->test = s->test;
     if (make_command(part, &p->command, &p->own_body, &p->write.error) != ERR_OK)
         p->write.rc = ERR_INVALID_ARGUMENT; /* as from another store */
     p->body = buf_bytes(&p->own_body);
@@ -332,7 +353,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *request)
     /* after an error the request stays empty, and the leader refuses it */
     if (make_command(part, &command, &body, NULL) == ERR_OK)
         PB_ENCODE(request, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
-                              .since = s->since, .when_full = !grows(s)));
+                              .since = s->since, .when_full = !grows(s), .test = s->test));
     buf_free(&body);
 }
 
