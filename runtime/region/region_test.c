@@ -171,6 +171,7 @@ static void put_make(struct put *p, enum command_kind kind, const char *key, con
                                       .bodies = &p->body,
                                       .count = 1,
                                       .deadline = UINT64_MAX,
+                                      .write_class = region_class_of(&p->command, 1),
                                       .done = put_done };
 }
 

@@ -3,7 +3,8 @@
  *
  *                memory    rates of a quota   full disk or quota   share of the log   throttle
  *   grows        limited   limited            refused              limited            waits
- *   keeps size   limited   limited            needs a little room  limited            passes
+ *   keeps size   limited   limited            needs a little room  limited            waits
+ *   checks       limited   limited            needs a little room  limited            passes
  *   shrinks      limited   counted            needs a little room  limited            waits
  *   renews       passes    passes             passes               urgent             passes
  *   upkeep       passes    passes             needs a little room  limited            passes
@@ -16,7 +17,8 @@
 
 enum write_class {
     WRITE_GROWS,      /* stores a value or a timer */
-    WRITE_KEEPS_SIZE, /* checks keys, or changes when they expire */
+    WRITE_KEEPS_SIZE, /* changes when keys expire, and may delete others */
+    WRITE_CHECKS,     /* a transaction without writes */
     WRITE_SHRINKS,    /* deletes; or a call that has run within the limits of a full disk */
     WRITE_RENEWS,     /* renews one lease, whose holder would otherwise lose it */
     WRITE_UPKEEP, /* the cluster's own work: its records, expiry, purges, checks of an attempt */
@@ -36,7 +38,7 @@ static inline bool write_class_is_urgent(enum write_class c)
 
 static inline bool write_class_is_throttled(enum write_class c)
 {
-    return c == WRITE_GROWS || c == WRITE_SHRINKS;
+    return c == WRITE_GROWS || c == WRITE_KEEPS_SIZE || c == WRITE_SHRINKS;
 }
 
 static inline bool write_class_has_quota(enum write_class c)

@@ -75,7 +75,7 @@ enum write_class txn_ops_class(const struct txn_op *ops, uint32_t count)
         writes += op->write != 0;
         deletes += op->write == TXN_WRITE_DELETE;
     }
-    return deletes > 0 && deletes == writes ? WRITE_SHRINKS : WRITE_KEEPS_SIZE;
+    return writes == 0 ? WRITE_CHECKS : deletes == writes ? WRITE_SHRINKS : WRITE_KEEPS_SIZE;
 }
 
 /* Only the sender knows whether the transaction grows the data: the step may have a small part of it. */

@@ -72,7 +72,7 @@ void txn_extend(struct node_txn *t, uint32_t ns, const struct txn_lock *lock);
 struct txn_op *txn_ops_of_keys(struct bytes keys, uint32_t *count);
 /* Sorts by key; the ops that write a key come before its checks. */
 void txn_ops_sort(struct txn_op *ops, uint32_t count);
-/* Returns WRITE_GROWS, WRITE_KEEPS_SIZE or WRITE_SHRINKS. */
+/* Returns WRITE_GROWS, WRITE_KEEPS_SIZE, WRITE_CHECKS or WRITE_SHRINKS. */
 enum write_class txn_ops_class(const struct txn_op *ops, uint32_t count);
 
 /* Starts a fan_out, of which the caller has set `ops`, `ns`, `count` and `deadline`. It gets the trace and zone of

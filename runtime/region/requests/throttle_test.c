@@ -131,6 +131,10 @@ TEST(writes_that_the_cluster_needs_pass_at_any_debt)
     region_propose(m->regions, &p.write);
     CHECK(p.done && p.write.rc == ERR_SERVER_IS_BUSY);
     p.done = false;
+    p.write.write_class = WRITE_KEEPS_SIZE; /* it writes the values again */
+    region_propose(m->regions, &p.write);
+    CHECK(p.done && p.write.rc == ERR_SERVER_IS_BUSY);
+    p.done = false;
     p.write.write_class = WRITE_UPKEEP;
     region_propose(m->regions, &p.write);
     wait_for(c, &p);
