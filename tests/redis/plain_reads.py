@@ -34,14 +34,17 @@ def test_dbsize_counts_only_the_keys_that_exist() -> None:
     send([['DEL', *keys[9000:9500], *keys[20000:21000:2]]])
     for key in keys[7000::1000]:
         send([['RPUSH', key + 'list', *range(300)], ['SET', key + '\0\0', 'v', 'EX', 1000],
-              ['HSET', key + 'half', 'a', 1, 'b', 2], ['HPEXPIRE', key + 'half', 1, 'FIELDS', 1, 'a']])
+              ['HSET', key + 'half', 'a', 1, 'b', 2],
+              ['HPEXPIRE', key + 'half', 1, 'FIELDS', 1, 'a']])
     count = KEYS - 1000 + 3 * len(keys[7000::1000])
     for key in keys[7500::4000]:
-        send([['SET', key + 'string', 'v', 'PX', 1], ['SADD', key + 'set', 1], ['PEXPIRE', key + 'set', 1],
+        send([['SET', key + 'string', 'v', 'PX', 1], ['SADD', key + 'set', 1],
+              ['PEXPIRE', key + 'set', 1],
               ['HSET', key + 'hash', 'a', 1], ['HPEXPIRE', key + 'hash', 1, 'FIELDS', 1, 'a']])
         time.sleep(0.003)
         same(client.call('DBSIZE'), b'%d' % count)
-    same(client.pipeline([['DEL', keys[-1]], ['DBSIZE'], ['DEL', keys[-2]]])[1], b'%d' % (count - 1))
+    replies = client.pipeline([['DEL', keys[-1]], ['DBSIZE'], ['DEL', keys[-2]]])
+    same(replies[1], b'%d' % (count - 1))
 
 
 def test_mget_shows_what_get_shows() -> None:
@@ -59,7 +62,7 @@ def test_mget_shows_what_get_shows() -> None:
 
 
 def test_mget_sees_all_of_a_write_or_nothing() -> None:
-    """A large write is applied on another thread. After READONLY, the loop does not wait for that."""
+    """A large write is applied on another thread. After READONLY, the loop does not wait."""
     client.call('READONLY')
     keys = [f'a:{i}' for i in range(250)]
     done = threading.Event()
@@ -88,7 +91,7 @@ def test_mget_sees_all_of_a_write_or_nothing() -> None:
 
 
 def test_pipeline_of_reads_lets_others_go_on() -> None:
-    """The node stands still while two clients send. So it finds a whole pipeline, and then the other's command."""
+    """The node stands still while two clients send, so it finds a pipeline and then a command."""
     for command, count in (b'MGET' + b' a' * 250, 40), (b'GET a', 4000):
         reader, other = Connection(PORT), Connection(PORT)
         for connection in reader, other:
@@ -101,7 +104,8 @@ def test_pipeline_of_reads_lets_others_go_on() -> None:
             other.socket.sendall(encode(['CLIENT', 'LIST']))
         finally:
             os.kill(PID, signal.SIGCONT)
-        assert b'name=done-%d ' % count not in other.read().value, f'{command[:4]!r} has held up the loop'
+        assert b'name=done-%d ' % count not in other.read().value, \
+            f'{command[:4]!r} has held up the loop'
         replies = [reader.read() for _ in range(count + 1)]
         assert replies[:-1] == replies[:1] * count and replies[0].kind != '-', 'the replies differ'
 
