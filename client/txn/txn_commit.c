@@ -83,7 +83,7 @@ static struct client_op *encode(struct flotilla_txn *tx)
     struct bytes key = tx->write_count > 0 ? tx->writes[0].key : check_at(tx, 0)->key;
     size_t head = pb_u64_size(PB_TXN_REQUEST_NAMESPACE_ID, tx->ns) +
                   pb_bytes_size(PB_TXN_REQUEST_KEY, key.len),
-           size = head + pb_u64_size(PB_TXN_REQUEST_PLACE, tx->place);
+           size = head;
     for (uint32_t i = 0; i < checks; i++)
         size += pb_item_size(PB_TXN_REQUEST_CHECKS, check_size(check_at(tx, i)));
     for (uint32_t i = 0; i < tx->write_count; i++)
@@ -107,7 +107,6 @@ static struct client_op *encode(struct flotilla_txn *tx)
         put_check(&at, check_at(tx, i));
     for (uint32_t i = 0; i < tx->write_count; i++)
         put_write(&at, &tx->writes[i]);
-    pb_put_u64(&at, PB_TXN_REQUEST_PLACE, tx->place);
     assert(at == client_op_body(op) + size);
     op->keys = CLIENT_KEYS_ONE;
     op->ns = tx->ns;
@@ -148,7 +147,6 @@ struct commit {
     struct client_wait wait;
     struct flotilla_committed result;
     uint32_t conditions;
-    struct flotilla_txn *tx;
 };
 
 static void finish_commit(struct client_op *op, const struct client_reply *reply)
@@ -161,8 +159,6 @@ static void finish_commit(struct client_op *op, const struct client_reply *reply
                                              .version = r.version,
                                              .sum = (int64_t)(sum >> 1 ^ -(sum & 1)),
                                              .failed_check = failed < c->conditions ? failed : 0 };
-    c->tx->place = client_message_u64(reply->body, PB_TXN_RESPONSE_PLACE);
-    c->tx->has_turn = client_message_u64(reply->body, PB_TXN_RESPONSE_HAS_TURN) != 0;
     if (r.code == FLOTILLA_CONFLICT && failed >= c->conditions)
         r = (struct flotilla_result){ .code = FLOTILLA_INTERNAL,
                                       .message = "the server names a check that was not sent" };
@@ -170,15 +166,13 @@ static void finish_commit(struct client_op *op, const struct client_reply *reply
 }
 
 /* Sends the transaction, and waits for the result. It needs no request if it has nothing but `trusted_reads` reads: a
- * single read has seen one moment. But only a request ends its turn. */
+ * single read has seen one moment. */
 static int send_and_wait(struct flotilla_txn *tx, uint32_t trusted_reads,
                          struct flotilla_committed *ret, struct flotilla_error *error)
 {
-    struct commit c = { .result.stamp = tx->f->seen_stamp,
-                        .conditions = tx->conditions.count,
-                        .tx = tx };
-    bool needs_request = tx->write_count + tx->conditions.count > 0 ||
-                         tx->reads.count > (tx->has_turn ? 0 : trusted_reads);
+    struct commit c = { .result.stamp = tx->f->seen_stamp, .conditions = tx->conditions.count };
+    bool needs_request =
+        tx->write_count + tx->conditions.count > 0 || tx->reads.count > trusted_reads;
     struct client_op *op = needs_request && tx->failure.code == FLOTILLA_OK ? encode(tx) : NULL;
     int rc = tx->failure.code;
     if (op != NULL) {
@@ -250,9 +244,8 @@ bool flotilla_txn_retry(struct flotilla_txn *tx, struct flotilla_error *error)
     struct flotilla *f = tx->f;
     if (!is_outdated(tx, error))
         return false;
-    uint64_t now = client_now(f), due = now;
-    if (!tx->has_turn)
-        due += client_op_pause(f, tx->retries, RETRY_LEAST_MS, RETRY_MOST_MS, CLIENT_NO_BACKOFF);
+    uint64_t now = client_now(f), due = now + client_op_pause(f, tx->retries, RETRY_LEAST_MS,
+                                                              RETRY_MOST_MS, CLIENT_NO_BACKOFF);
     if (tx->retries++ == 0)
         tx->retry_until = now + f->timeout_ms * MS;
     if (due >= tx->retry_until) {

@@ -5,7 +5,6 @@
 
 local requests = {}
 
-local STAMPS_PER_MS = 65536
 local EVENT_KINDS = { 'put', 'delete', 'expire' }
 local COUNT_MAX, POLL_MS_MAX, U64_MAX = 2 ^ 32 - 1, 1000, '18446744073709551615'
 -- A stamp that cannot be read must not count as "now". It becomes one of these, which the node refuses.
@@ -91,12 +90,10 @@ commands['txn.commit'] = function(given, send, pick)
     -- the node's refusal has the limits
     if type(write) == 'table' and write.ttl_ms ~= nil and not whole(write.ttl_ms) then write.ttl_ms = 0 end
   end
-  local result = send { checks = given.checks, writes = given.writes, place = whole(given.place) }
+  local result = send { checks = given.checks, writes = given.writes }
   local is_conflict = result.status.code ~= 0
   result.failed_check = is_conflict and result.failed_check + 1 or nil
-  if whole(result.place) == '0' then result.place = nil end
-  result.age_ms = result.place and math.floor((tonumber(whole(result.hlc)) - tonumber(whole(result.place))) / STAMPS_PER_MS)
-  return pick(result, { 'version', 'sum', 'failed_check', 'place', 'age_ms' })
+  return pick(result, { 'version', 'sum', 'failed_check' })
 end
 
 commands['txn.snapshot'] = function(given, send, pick)

@@ -6,7 +6,6 @@
  * Some checks are guessed in place of a read. Clients look into the tracker to choose keys and values that race. */
 #include "load_int.h"
 
-#include "base/hlc.h"
 #include "sim_check/serial.h"
 
 enum { ROUNDS_MAX = 3, READS_MAX = 3, REPETITIONS_MAX = 3 };
@@ -503,8 +502,6 @@ static void encode_transaction(struct sim_txn_clients *t, struct client *c, PbCo
     d->message->key =
         keys != 0 ? d->message->writes[d->message->n_writes - 1]->key : d->message->checks[0]->key;
     d->message->context = context;
-    if (draw(t, 4) == 0 && t->stamp != 0) /* as if it had failed before: it may reserve its keys */
-        d->message->place = t->stamp - hlc_pack(draw(t, 1u << draw(t, 11)), 0) + draw(t, 1000);
     c->method = NET_TXN;
     PB_ENCODE(&c->body, d->message);
 }

@@ -411,8 +411,7 @@ static void make_txn(struct http_data *d, const struct fields *url, struct bytes
     drop_nulls(json);
     const struct fields f = { json, url->arena, url->e };
     PbTxnRequest *q = PB(TxnRequest, .namespace_id = d->ns);
-    allow_only(&f, "checks, reads, writes, place");
-    q->place = read_u64(&f, "place");
+    allow_only(&f, "checks, reads, writes");
     read_list(d, &f, "checks", TXN_CHECKS_MAX, read_check, q);
     read_list(d, &f, "reads", READS_MAX, read_read, q);
     read_list(d, &f, "writes", TXN_WRITES_MAX, read_write, q);

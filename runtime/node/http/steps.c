@@ -141,7 +141,6 @@ static void prepare_send(struct http_steps *s, const struct http_moment *now)
 static void begin_attempt(struct http_steps *s, const struct http_moment *now)
 {
     buf_clear(&s->extra);
-    pb_append_u64(&s->extra, PB_TXN_REQUEST_PLACE, s->place);
     buf_clear(&s->data->results);
     s->read.left = buf_bytes(&s->data->reads);
     s->state = STEP_READ;
@@ -742,14 +741,11 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
         return HTTP_STEP_NEXT;
     }
     if (waits || (may_succeed && now->may_retry)) {
-        bool has_turn = has_stale_reads && pb_last(response, PB_TXN_RESPONSE_HAS_TURN).value != 0;
-        if (has_stale_reads) {
-            s->place = pb_last(response, PB_TXN_RESPONSE_PLACE).value;
+        if (has_stale_reads)
             begin_attempt(s, now);
-        } else if (net_once_needs_number(&s->once)) {
+        else if (net_once_needs_number(&s->once))
             prepare_send(s, now);
-        }
-        return waits ? HTTP_STEP_ROUND : has_turn ? HTTP_STEP_NEXT : HTTP_STEP_RETRY;
+        return waits ? HTTP_STEP_ROUND : HTTP_STEP_RETRY;
     }
     if (rc == ERR_SESSION_EXPIRED && s->record.is_shared && s->expired != s->once.seq) {
         s->expired = s->once.seq;

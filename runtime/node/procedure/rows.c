@@ -53,8 +53,9 @@ void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32
         if (r->ns != ns)
             continue;
         struct txn_reservation *copy = must_have(arena_alloc(&rows->memory, sizeof *copy));
-        *copy = *r;
-        copy->span = copy_span(&rows->memory, &r->span);
+        *copy = (struct txn_reservation){ .ns = ns,
+                                          .since = r->since,
+                                          .span = copy_span(&rows->memory, &r->span) };
         list_init(&copy->link);
         list_push_back(&rows->reservations, &copy->link);
     }

@@ -1,19 +1,13 @@
 /* One attempt at a transaction that has ranges, or keys in several regions.
  *
- *   probe --> pin --> lock --> validate keys --> validate ranges --> decide --> the response, and finish.h
- *     '--------'--------'------------'-- a check has failed: release, and decide on that result
- *                                        another attempt's lock, or a lost response: release, and try again
- *
- * The probe tests all checks while the attempt has no locks, so that one which is bound to fail takes none. It proves
- * nothing, and is left out unless the keys seem contended.
+ *   pin --> lock --> validate keys --> validate ranges --> decide --> the response, and finish.h
+ *    '--------'------------'------------------'-- a check has failed: release, and decide on that result
+ *                                                 another attempt's lock, or a lost response: release, and try again
  *
  * The transaction takes effect at the moment when it has all its locks. So a check of a key that it does not write must
  * hold from before that moment until after it. A version or a read stamp that holds afterwards has held before. But
  * "absent", "exists" and "has this value" can become true again. These are *pinned*: tested first, and then replaced by
  * "unchanged since that test".
- *
- * If it checks only keys that it writes, nothing has to happen between its last lock and the decision. So it locks the
- * other keys first, and one step locks the primary and decides (decision 0023).
  *
  * With a history, the order of commit stamps must be the serial order. The attempt's is the greatest stamp of its
  * locks. So each region that is only read logs a stamp above it, and no row that is read may be newer.
@@ -22,7 +16,7 @@
  * expire. Its steps go in parts, which may take longer than a lock lasts. So the primary is locked first, and its
  * deadline is extended until the decision.
  *
- * Single keys are tested by a TXN_COMMIT without writes: one log entry for all keys of a region. The step
+ * Single keys are tested by a TXN_COMMIT without writes: one log entry for all keys of a region. A call's step
  * needs none if its region need not log a stamp: reads then prove as much as they do for a range (precheck.h). */
 #include "commit.h"
 
@@ -37,26 +31,21 @@
 #include "entries.h"
 #include "env/marks.h"
 #include "finish.h"
-#include "pd/version.h"
-#include "queues.h"
 #include "range.h"
 #include "reply.h"
-#include "reserve.h"
 
 enum { PINNED_INDEX = TXN_CHECKS_MAX + TXN_WRITES_MAX }; /* of the ops that replace pinned checks */
-enum { CONTENDED_MS = 1000 }; /* after a conflict, for which a node expects more */
 
 struct attempt {
     struct txn_commit *commit; /* may be freed before the attempt */
     struct env *env;
-    enum { PROBING, PINNING, LOCKING_PRIMARY, LOCKING, VALIDATING, DECIDING } stage;
+    enum { PINNING, LOCKING_PRIMARY, LOCKING, VALIDATING, DECIDING } stage;
     struct txn_lock lock;                 /* `commit` stays 0 until that is decided */
     struct txn_op_list written;           /* the writes, and the checks of their keys */
     struct txn_op_list pinned, unwritten; /* checks of other keys */
-    uint32_t last_ops; /* the primary's, at the front of `written`, if it is locked last; else 0 */
-    struct buf keys;   /* the written keys; empty: nothing is locked */
-    struct buf ranges; /* that have them, if the primary must not list them */
-    const struct txn_entry *checked; /* of a call: `unwritten` has its checks up to here */
+    struct buf keys;                      /* the written keys; empty: nothing is locked */
+    struct buf ranges;                    /* that have them, if the primary must not list them */
+    const struct txn_entry *checked;      /* of a call: `unwritten` has its checks up to here */
     struct env_timer extension;
     uint64_t version, sum;
     bool keeps_history;
@@ -75,7 +64,7 @@ struct attempt {
     struct txn_result decision;
     struct buf recorded; /* its `value` */
     struct txn_send send;
-    struct txn_op room[]; /* of the three lists and of the probe, unless a call has brought them */
+    struct txn_op room[]; /* of the three lists, unless a call has brought them */
 };
 
 struct range_check {
@@ -144,8 +133,6 @@ static void abandon(struct attempt *a, err_t rc, const char *why)
 /* Of several failures, the client learns of the first check. */
 static void note_failure(struct attempt *a, err_t rc, uint64_t index)
 {
-    if (rc == ERR_CONFLICT)
-        a->commit->txn->contended_until = env_now(a->env) + CONTENDED_MS * MS;
     if (a->failure == ERR_OK ||
         (rc == ERR_CONFLICT && (a->failure != rc || index < a->failed_index))) {
         a->failure = rc;
@@ -188,16 +175,11 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
         .applied = note_result,
         .done = done
     };
-    if (kind == TXN_COMMIT || txn_step_locks(kind)) {
+    if (kind == TXN_COMMIT || kind == TXN_LOCK) {
         uint64_t still_at = node_txn_still_at(c->txn, a->send.ns);
         a->send.step.version = still_at == 0 && is_of_call(a) ? c->procedure->now : still_at;
     }
     return &a->send;
-}
-
-static struct bytes listed_keys(const struct attempt *a)
-{
-    return buf_bytes(a->ranges.len > 0 ? &a->ranges : &a->keys);
 }
 
 /* ---- Deciding ----------------------------------------------------------------------------- */
@@ -218,24 +200,17 @@ static void decided(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
     struct txn_result r = a->decision;
-    enum net_effect *effect = &a->commit->call.effect;
-    if (rc == ERR_OK && r.committed && s->step.kind == TXN_DECIDE) {
+    if (rc == ERR_OK && r.committed) {
         a->lock.commit = s->step.lock.commit;
         r.rc = ERR_OK;
         r.number = s->step.number;
         r.is_repeat = false;
-    } else if (rc == ERR_OK && r.committed) {
-        /* If the region has forgotten the result, only a sweeper can learn the version. */
-        a->lock.commit = r.rc == ERR_OK ? r.number : 0;
-        rc = r.rc;
-        net_effect_raise(effect, rc == ERR_OK ? NET_EFFECT_NONE : NET_EFFECT_UNKNOWN);
     }
-    if (rc == ERR_OK && r.rc == ERR_KEY_LOCKED)
-        rc = r.rc;
     /* Without a recorded decision, a lost DECIDE may still commit, or has done so, and a sweeper has removed the locks
      * since. */
     bool is_recorded = rc == ERR_OK && r.rc != ERR_ABORTED && r.rc != ERR_SESSION_EXPIRED &&
                        r.rc != ERR_SERVER_IS_BUSY;
+    enum net_effect *effect = &a->commit->call.effect;
     net_effect_raise(effect, is_recorded ? net_effect_of(r.rc) : s->unnoticed);
     if (!is_recorded && *effect != NET_EFFECT_NONE) {
         txn_commit_fail(
@@ -287,13 +262,8 @@ static void decide(struct attempt *a)
     a->named[0].key = has_stand_in ? call->stand_in : c->request.primary;
     a->named[1].key = c->request.primary;
     enum txn_step_kind kind = call != NULL && a->keys.len == 0 ? TXN_CALL : TXN_DECIDE;
-    struct txn_op_list ops = { a->named, .count = 1 + has_stand_in };
-    if (a->last_ops > 0 && outcome == ERR_OK) {
-        kind = TXN_LOCK_AND_DECIDE;
-        ops = (struct txn_op_list){ a->written.ops, .count = a->last_ops };
-    }
-    struct txn_send *s = step(a, kind, ops, decided);
-    s->step.keys = txn_step_locks(kind) ? listed_keys(a) : BYTES("");
+    struct txn_send *s =
+        step(a, kind, (struct txn_op_list){ a->named, .count = 1 + has_stand_in }, decided);
     s->in_parts = false;
     if (call != NULL)
         s->step.result = call->result;
@@ -313,10 +283,9 @@ static void decide(struct attempt *a)
  * A write that is impossible counts only if all checks hold: its cause may be an outdated read. */
 static bool has_passed(struct attempt *a, err_t rc, const char *why)
 {
-    bool lacks_checks = a->failure != ERR_OK && a->last_ops > 0; /* those of the primary */
     if (a->failure == ERR_CONFLICT)
         decide(a);
-    else if (a->must_retry || lacks_checks || rc != ERR_OK)
+    else if (a->must_retry || rc != ERR_OK)
         abandon(a, rc != ERR_OK ? rc : ERR_ABORTED, why);
     else
         return true;
@@ -333,7 +302,6 @@ static bool step_has_passed(struct txn_send *s, err_t rc)
 /* ---- Validating --------------------------------------------------------------------------- */
 
 static void validate_ranges(struct attempt *a);
-static void pin(struct attempt *a);
 
 static void range_validated(struct txn_range *r, err_t rc)
 {
@@ -391,7 +359,7 @@ static void validate_ranges(struct attempt *a)
             validate_range(a, a->range_index);
     a->starts_ranges = false;
     if (a->ranges_running == 0 && has_passed(a, a->range_error.code, a->range_error.msg))
-        (a->stage == PROBING ? pin : decide)(a);
+        decide(a);
 }
 
 void txn_call_checked(struct txn_call *call, bool holds)
@@ -423,7 +391,7 @@ static void validate_keys(struct attempt *a)
 {
     const struct txn_commit *c = a->commit;
     /* Further parts go through the log, so that a leader's loop serves others between them. */
-    bool may_read = a->checked == NULL && a->committed == 0 && a->reach == 0;
+    bool may_read = is_of_call(a) && a->checked == NULL && a->committed == 0 && a->reach == 0;
     if (c->procedure != NULL && c->procedure->draft != NULL)
         txn_draft_next_checks(c->procedure->draft, &a->checked, c->txn->limits->part.ops,
                               &a->unwritten);
@@ -433,10 +401,7 @@ static void validate_keys(struct attempt *a)
     }
     struct txn_send *s = step(a, TXN_COMMIT, a->unwritten, keys_validated);
     s->step.number = a->committed;
-    if (a->keys.len > 0)
-        s->step.lock = (struct txn_lock){ a->lock.attempt, .deadline = a->lock.deadline };
-    s->test = may_read ? TXN_BY_READS : TXN_BY_LOG;
-    s->above = may_read && is_of_call(a) ? 0 : s->above;
+    s->above = may_read ? 0 : s->above;
     a->unwritten.count = 0;
     txn_send(c->txn, s);
 }
@@ -527,7 +492,7 @@ static void lock(struct attempt *a, struct txn_op_list list,
 {
     struct txn_send *s = step(a, TXN_LOCK, list, done);
     s->step.lock = a->lock;
-    s->step.keys = listed_keys(a);
+    s->step.keys = buf_bytes(a->ranges.len > 0 ? &a->ranges : &a->keys);
     s->applied = note_locked;
     txn_send(a->commit->txn, s);
 }
@@ -537,9 +502,10 @@ static void primary_locked(struct txn_send *s, err_t rc)
     struct attempt *a = attempt_of(s);
     if (!step_has_passed(s, rc))
         return;
-    uint32_t skipped = a->commit->primary_ops + a->last_ops;
     enter(a, LOCKING);
-    lock(a, (struct txn_op_list){ a->written.ops + skipped, .count = a->written.count - skipped },
+    lock(a,
+         (struct txn_op_list){ a->written.ops + a->commit->primary_ops,
+                               .count = a->written.count - a->commit->primary_ops },
          locked);
 }
 
@@ -592,21 +558,6 @@ static void list_ranges(struct attempt *a)
     }
 }
 
-/* A leader holds up no step that decides. So the primary is locked like the other keys if somebody else is next there,
- * and after a failed attempt. A sum and a commit stamp must be known before the decision. */
-static bool may_lock_primary_last(const struct attempt *a)
-{
-    const struct txn_commit *c = a->commit;
-    const struct txn_request *r = &c->request;
-    uint32_t ns = r->message->namespace_id;
-    txn_release_expired(c->txn);
-    return !is_of_call(a) && r->message->context->client_id != 0 && r->message->n_writes > 1 &&
-           a->written.count == r->count && !r->has_ranges && !r->has_add && !a->keeps_history &&
-           c->pause.count == 0 && !txn_key_has_waiter(c->txn, ns, r->primary) &&
-           !txn_key_is_reserved(&c->txn->reservations, ns, r->primary, c->since) &&
-           node_pd_client_version(c->txn->node->pd_client) >= PD_VERSION_LOCK_AND_DECIDE;
-}
-
 static void pinned(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
@@ -629,8 +580,6 @@ static void pinned(struct txn_send *s, err_t rc)
         list_ranges(a);
     if (is_of_call(a) && a->keys.len > 0)
         env_timer_start(a->env, &a->extension, t->limits->lock_ms * MS / 4);
-    if (may_lock_primary_last(a))
-        a->last_ops = move_primary_first(written->ops, written->count, a->lock.primary);
     enter(a, LOCKING_PRIMARY);
     if (a->commit->primary_ops > 0)
         lock(a, (struct txn_op_list){ written->ops, .count = a->commit->primary_ops },
@@ -661,70 +610,25 @@ static void divide_ops(struct attempt *a, const struct txn_request *r)
     }
 }
 
-/* The locks' time begins here. */
-static void pin(struct attempt *a)
-{
-    struct txn_commit *c = a->commit;
-    uint64_t now = region_hlc_certain(c->txn->node->regions);
-    enter(a, PINNING);
-    c->newest = now > c->newest ? now : c->newest;
-    a->lock.deadline = c->newest + hlc_pack(c->txn->limits->lock_ms, 0);
-    a->range_index = 0;
-    struct txn_send *s = step(a, TXN_COMMIT, a->pinned, pinned);
-    s->applied = is_of_call(a) ? note_result : note_pinned;
-    txn_send(c->txn, s);
-}
-
-static void keys_probed(struct txn_send *s, err_t rc)
-{
-    if (step_has_passed(s, rc))
-        validate_ranges(attempt_of(s));
-}
-
-/* The step has no values. Its writes change nothing, but are held up by reservations as the real ones would be. */
-static void probe(struct attempt *a)
-{
-    const struct txn_request *r = &a->commit->request;
-    struct txn_op_list list = { a->unwritten.ops + r->count, .count = r->count };
-    for (uint32_t i = 0; i < r->count; i++) {
-        const struct txn_op *op = &r->ops[i];
-        bool writes = op->write != 0 && op->write != TXN_WRITE_TOUCH;
-        list.ops[i] =
-            (struct txn_op){ op->key,    op->index,    op->check,
-                             op->number, op->expected, .write = writes ? TXN_WRITE_KEEP : 0 };
-    }
-    struct txn_send *s = step(a, TXN_COMMIT, list, keys_probed);
-    s->test = TXN_PROBE;
-    txn_send(a->commit->txn, s);
-}
-
-/* LOCK tests the checks of the written keys itself. So without others, only the transaction's own failure counts. */
-static bool needs_probe(const struct attempt *a)
-{
-    const struct txn_commit *c = a->commit;
-    const PbTxnRequest *q = c->request.message;
-    bool checks_others = a->written.count < c->request.count || c->request.has_ranges;
-    return !is_of_call(a) && q->n_writes > 0 && q->n_checks > 0 &&
-           (q->place != 0 || c->pause.count > 0 ||
-            (checks_others && env_now(a->env) < c->txn->contended_until));
-}
-
 void txn_attempt(struct txn_commit *c)
 {
     const struct node *n = c->txn->node;
     const struct txn_call *call = c->procedure;
     struct attempt *a =
-        must_calloc(1, sizeof *a + (call == NULL ? 4 * sizeof *a->room * c->request.count : 0));
+        must_calloc(1, sizeof *a + (call == NULL ? 3 * sizeof *a->room * c->request.count : 0));
+    uint64_t now = region_hlc_certain(n->regions);
     uint64_t latest = env_now(n->env) + c->txn->limits->step_ms * MS;
     c->txn->stats.attempts++;
+    c->newest = now > c->newest ? now : c->newest;
     a->commit = c;
     a->env = n->env;
     a->extension.fire = extend;
     a->keeps_history = node_txn_history_s(c->txn, c->request.message->namespace_id) != 0;
     a->deadline =
         c->call.request->deadline < latest || call != NULL ? c->call.request->deadline : latest;
-    a->lock =
-        (struct txn_lock){ .attempt = env_random_u64(n->env) | 1, .primary = c->request.primary };
+    a->lock = (struct txn_lock){ .attempt = env_random_u64(n->env) | 1,
+                                 .deadline = c->newest + hlc_pack(c->txn->limits->lock_ms, 0),
+                                 .primary = c->request.primary };
     if (call != NULL) {
         a->pinned = call->ops.ended;
         a->written = call->ops.written;
@@ -732,5 +636,7 @@ void txn_attempt(struct txn_commit *c)
     } else {
         divide_ops(a, &c->request);
     }
-    (needs_probe(a) ? probe : pin)(a);
+    struct txn_send *s = step(a, TXN_COMMIT, a->pinned, pinned);
+    s->applied = call != NULL ? note_result : note_pinned;
+    txn_send(c->txn, s);
 }

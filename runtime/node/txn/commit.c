@@ -5,30 +5,20 @@
 #include "serving/answer.h"
 #include "base/codec.h"
 #include "base/container.h"
-#include "base/hlc.h"
 #include "base/keys.h"
 #include "base/must.h"
-#include "line.h"
-#include "pd/version.h"
 #include "queues.h"
 #include "read.h"
 #include "region/hold.h"
 #include "reserve.h"
 #include "stuck.h"
 
-static void make_way(struct txn_commit *c)
-{
-    if (c->is_admitted)
-        pool_add(&c->txn->admitted, c->request.message->namespace_id, -1);
-    c->is_admitted = false;
-    txn_turn_free(c->turn);
-    c->turn = NULL;
-}
-
 static void commit_free(struct txn_commit *c)
 {
     assert(c->pause.txn == NULL && c->pause.places == NULL); /* no timer or queue points to it */
-    make_way(c);
+    if (c->is_admitted)
+        pool_add(&c->txn->admitted, c->request.message->namespace_id, -1);
+    txn_turn_free(c->turn);
     buf_free(&c->encoded);
     arena_free(&c->arena);
     free(c);
@@ -63,35 +53,6 @@ static const char *text_of(err_t rc)
     }
 }
 
-static bool gives_places(const struct txn_commit *c)
-{
-    return node_pd_client_version(c->txn->node->pd_client) >= PD_VERSION_PLACES_IN_LINE;
-}
-
-/* True if the transaction has been failing for so long that it reserves its keys. */
-static bool is_starving(const struct txn_commit *c)
-{
-    const PbTxnRequest *q = c->request.message;
-    return q->place != 0 && q->n_checks > 0 && gives_places(c) &&
-           hlc_physical(q->place) + c->txn->limits->starving_ms <=
-               hlc_physical(region_hlc(c->txn->node->regions));
-}
-
-/* A place names reservations, so a new one has a random counter. */
-static void answer_conflict(void *commit, bool has_turn)
-{
-    struct txn_commit *c = commit;
-    uint64_t place = c->request.message->place;
-    if (place == 0 && gives_places(c))
-        place = c->arrived ^ (env_random_u64(c->txn->node->env) & HLC_LOGICAL_MAX);
-    const PbTxnResponse *m =
-        PB(TxnResponse, .status = PB_STATUS(ERR_CONFLICT, BYTES(text_of(ERR_CONFLICT))),
-           .hlc = c->conflict_at, .failed_check = (uint32_t)c->failed_check, .place = place,
-           .has_turn = has_turn);
-    node_answer(&c->call, ERR_CONFLICT, &m->base);
-    commit_free(c);
-}
-
 void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
 {
     err_t rc = result->rc;
@@ -106,25 +67,15 @@ void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
                       env_now(c->txn->node->env));
     if (rc == ERR_CONFLICT && number >= txn_lease_index(c->request.message))
         rc = ERR_LEASE_EXPIRED;
-    if (rc == ERR_CONFLICT) {
-        c->failed_check = number;
-        c->conflict_at = hlc;
-        make_way(c);
-        if (is_starving(c))
-            txn_line_join(c->txn, c->request.message, c->call.request, answer_conflict, c);
-        else
-            answer_conflict(c, /* has_turn */ false);
-        return;
-    }
-    if (is_starving(c))
-        txn_line_leave(c->txn, c->request.message);
     PbTxnResponse *m = PB(TxnResponse, .status = PB_STATUS(rc, BYTES(text_of(rc))), .hlc = hlc);
-    if (rc == ERR_OK && c->request.has_add)
+    if (rc == ERR_CONFLICT)
+        m->failed_check = (uint32_t)number;
+    else if (rc == ERR_OK && c->request.has_add)
         m->sum = (int64_t)number;
     else if (rc == ERR_OK && c->request.message->n_writes > 0)
         m->version = number;
     if (rc == ERR_OK && c->request.message->n_writes > 0)
-        txn_note_client_write(c->txn, c->arrived);
+        txn_note_client_write(c->txn, c->since);
     node_answer(&c->call, rc, &m->base);
     commit_free(c);
 }
@@ -377,7 +328,7 @@ void txn_handle_commit(void *self, const struct node_call *call)
     struct err e;
     c->txn = self;
     c->call = *call;
-    c->arrived = region_hlc(c->txn->node->regions);
+    c->since = region_hlc(c->txn->node->regions);
     c->pause.resume = try_once;
     arena_init(&c->arena, PB_ARENA_BYTES_MAX, c->room, sizeof c->room);
     err_t rc = txn_request_decode(call->request->body, &c->arena, r, &e);
@@ -390,7 +341,6 @@ void txn_handle_commit(void *self, const struct node_call *call)
                                   from_pb(r->message->writes[i]->key), call->request->body, &e);
     if (rc == ERR_OK) {
         c->newest = r->message->context->hlc;
-        c->since = r->message->place != 0 ? r->message->place : c->arrived;
         if (r->has_ttl)
             extend_ttls(c);
         try_once(&c->pause);

@@ -43,7 +43,7 @@ struct txn_commit {
     struct node_txn *txn;
     struct node_call call;      /* of a procedure: only `request` and `effect` */
     struct txn_call *procedure; /* NULL: it is a client's transaction */
-    uint64_t since;             /* the stamp at which it began, or its place; for reserve.h */
+    uint64_t since;             /* the stamp at which it began, for reserve.h */
     struct txn_request request;
     uint32_t retention_s;
     uint64_t newest;       /* the greatest stamp of the client, and of all steps so far */
@@ -54,8 +54,6 @@ struct txn_commit {
 
     struct txn_pause pause; /* this field and the following ones are private to commit.c */
     bool checks_stuck_key, is_admitted, is_charged;
-    uint64_t arrived;                   /* a stamp */
-    uint64_t failed_check, conflict_at; /* of its CONFLICT; the second is a stamp */
     uint64_t ahead; /* admitted transactions of its namespace when it joined them */
     struct command command;
     struct buf encoded;

@@ -5,7 +5,6 @@
 #include "base/must.h"
 #include "base/pb.h"
 #include "fields/txnpb.h"
-#include "line.h"
 #include "proto/txnpb.h"
 #include "read.h"
 #include "reserve.h"
@@ -112,11 +111,6 @@ void txn_handle_fetch(void *self, const struct node_call *call)
     if (q == NULL || q->key.len > COMMAND_KEY_MAX || q->end_key.len > COMMAND_KEY_MAX ||
         (q->one_key && q->reverse)) {
         served_end(s, ERR_INVALID_ARGUMENT, "the range is malformed");
-        return;
-    }
-    if (q->n_checks > 0) {
-        txn_line_serve(s->txn, call, q, s->arena);
-        free(s);
         return;
     }
     uint32_t rows_max = config->region.scan_rows_max;

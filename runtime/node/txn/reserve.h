@@ -1,11 +1,8 @@
-/* Keys and ranges that a call or a client's transaction has reserved, because others keep changing what it reads.
+/* Keys and ranges that a call has reserved, because others keep changing what it reads.
  *
  * A reservation holds up the writes and reservations of transactions that began later. So nobody waits in a circle, and
  * the oldest always gets through. It is only in the leader's memory, and only for fairness: commits are validated as
- * always. It also holds up expiry, because a call could never commit beside keys that keep expiring.
- *
- * Any reader can make a client's reservation (line.h), so that is weaker. It holds up neither expiry nor touches, and
- * no write that began more than `reserve_ms` ago. */
+ * always. It also holds up expiry, because a call could never commit beside keys that keep expiring. */
 #pragma once
 
 #include "txn/draft.h"
@@ -14,22 +11,14 @@
 struct txn_reservation {
     struct list link;
     uint32_t ns;
-    uint64_t since;       /* the stamp at which its call began, which also names it */
-    uint64_t holds_after; /* a stamp: it holds up what began later */
-    uint64_t until;       /* env_now() */
-    bool is_of_client;
+    uint64_t since; /* the stamp at which its call began, which also names it */
+    uint64_t until; /* env_now() */
     struct txn_span span;
 };
 
 /* Copies the span, and renews the call's other reservations. False: an older one overlaps, so this one does not
  * protect yet. */
 bool txn_reserve(struct node_txn *t, uint32_t ns, const struct txn_span *span, uint64_t since);
-/* The same for a client's transaction, unless the store has too many. */
-void txn_reserve_for_client(struct node_txn *t, uint32_t ns, const struct txn_span *span,
-                            uint64_t since);
-/* False: an older reservation overlaps the span, and the transaction `since` must wait for that. */
-bool txn_is_first(const struct node_txn *t, uint32_t ns, const struct txn_span *span,
-                  uint64_t since, bool is_of_client);
 void txn_renew(struct node_txn *t, uint64_t since); /* lets those of a call last longer */
 /* Ends the reservations of a call, and wakes the pauses with `awaits_release`. */
 void txn_release(struct node_txn *t, uint64_t since);

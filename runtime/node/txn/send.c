@@ -86,7 +86,7 @@ static enum write_class class_of_step(const struct command *command, bool may_gr
     assert(is_valid);
     if (txn_step_ends_locks(step.kind))
         return WRITE_ENDS_LOCKS;
-    return may_grow ? WRITE_GROWS : txn_step_locks(step.kind) ? WRITE_SHRINKS : WRITE_UPKEEP;
+    return may_grow ? WRITE_GROWS : step.kind == TXN_LOCK ? WRITE_SHRINKS : WRITE_UPKEEP;
 }
 
 static bool grows(const struct txn_send *s)
@@ -105,7 +105,6 @@ struct proposed {
     struct bytes body;
     struct command command;
     struct region_write write;
-    enum txn_test test;
     struct txn_precheck precheck;
     struct txn_recheck recheck;
 };
@@ -158,16 +157,6 @@ static void rechecked(struct txn_recheck *c, err_t rc, uint32_t index)
     answer(p, &(struct txn_result){ rc, index, .hlc = p->write.hlc });
 }
 
-/* Apply has refused checks because of a lock. That entry has raised the region's stamp, so reads can do the rest. */
-static void waited(struct txn_precheck *c, const struct txn_result *r)
-{
-    struct proposed *p = container_of(c, struct proposed, precheck);
-    if (r != NULL)
-        answer(p, r);
-    else
-        txn_recheck(p->txn, &p->recheck);
-}
-
 static void proposed_ended(struct region_write *w)
 {
     struct proposed *p = container_of(w, struct proposed, write);
@@ -181,11 +170,7 @@ static void proposed_ended(struct region_write *w)
                                            .keeps_overdue = step.version != 0,
                                            .deadline = w->deadline,
                                            .done = rechecked };
-        p->precheck = (struct txn_precheck){ &p->command, w->deadline, .done = waited };
-        if (step.lock.attempt != 0)
-            txn_precheck(p->txn, &p->precheck);
-        else
-            txn_recheck(p->txn, &p->recheck);
+        txn_recheck(p->txn, &p->recheck);
     } else if (r != NULL && r->no_room && !r->committed) {
         refuse(p, ERR_SERVER_IS_BUSY, "too many large replies are being repeated: try again soon",
                TXN_BACKOFF_MS);
@@ -199,13 +184,11 @@ static void proposed_ended(struct region_write *w)
     }
 }
 
-static void prechecked(struct txn_precheck *c, const struct txn_result *r)
+static void prechecked(struct txn_precheck *c, bool has_passed)
 {
     struct proposed *p = container_of(c, struct proposed, precheck);
-    if (r != NULL)
-        answer(p, r);
-    else if (p->test == TXN_PROBE)
-        answer(p, &(struct txn_result){ .rc = ERR_OK });
+    if (has_passed)
+        answer(p, &(struct txn_result){ .rc = ERR_OK, .hlc = c->hlc });
     else
         region_propose(p->txn->node->regions, &p->write);
 }
@@ -252,10 +235,8 @@ static void propose(struct proposed *p, uint64_t hlc, uint64_t since, bool may_g
     p->precheck = (struct txn_precheck){ &p->command, w->deadline, .done = prechecked };
     if (w->rc != ERR_OK)
         proposed_ended(w);
-    else if (p->test != TXN_BY_LOG || (hlc == 0 && above != 0))
+    else if (hlc == 0 && above != 0) /* the checks of a call */
         txn_precheck(t, &p->precheck);
-    else if (txn_must_yield(t, &p->command))
-        answer(p, &(struct txn_result){ .rc = ERR_KEY_LOCKED });
     else
         region_propose(t->node->regions, w);
 }
@@ -272,7 +253,6 @@ void txn_handle_step(void *self, const struct node_call *call)
         return;
     }
     p->body = from_pb(q->command);
-    p->test = q->test <= TXN_PROBE ? q->test : TXN_BY_LOG;
     w->rc = command_decode(COMMAND_TXN, p->body, &p->command, &w->error);
     propose(p, q->hlc, q->since, /* may_grow */ !q->when_full);
 }
@@ -338,7 +318,6 @@ static void run_here(struct fan_out_part *part)
     p->call.served = node_calls_find(&n->calls, NET_TXN_STEP);
     p->call.began = env_now(n->env);
     p->part = part;
-    p->test = s->test;
     if (make_command(part, &p->command, &p->own_body, &p->write.error) != ERR_OK)
         p->write.rc = ERR_INVALID_ARGUMENT; /* as from another store */
     p->body = buf_bytes(&p->own_body);
@@ -353,7 +332,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *request)
     /* after an error the request stays empty, and the leader refuses it */
     if (make_command(part, &command, &body, NULL) == ERR_OK)
         PB_ENCODE(request, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
-                              .since = s->since, .when_full = !grows(s), .test = s->test));
+                              .since = s->since, .when_full = !grows(s)));
     buf_free(&body);
 }
 
@@ -371,13 +350,11 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     arena_free(&arena);
 }
 
-/* An attempt does not keep its locks while a region elects a leader or refuses writes, unless it may have committed. */
+/* An attempt does not keep its locks while another region elects a leader. */
 static bool gives_up(struct fan_out *fan)
 {
     const struct txn_send *s = container_of(fan, struct txn_send, fan);
-    bool is_before_decision =
-        s->step.kind == TXN_LOCK || s->step.kind == TXN_COMMIT ||
-        (s->step.kind == TXN_LOCK_AND_DECIDE && fan->effect == NET_EFFECT_NONE);
+    bool is_before_decision = s->step.kind == TXN_LOCK || s->step.kind == TXN_COMMIT;
     return s->is_needless || (is_before_decision && fan_out_has_tried_enough(fan));
 }
 

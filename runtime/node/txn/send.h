@@ -19,13 +19,6 @@ struct txn_result {
     bool is_repeat;
 };
 
-/* How a leader tests the checks of a TXN_COMMIT that changes nothing (precheck.h). The numbers are sent. */
-enum txn_test {
-    TXN_BY_LOG,   /* except those of a call whose `above` is 0 */
-    TXN_BY_READS, /* and by the log if these cannot tell */
-    TXN_PROBE,    /* only by reads. ERR_OK proves nothing */
-};
-
 /* The caller owns it, and all that it points to, until `done`. */
 struct txn_send {
     uint32_t ns;
@@ -37,7 +30,6 @@ struct txn_send {
     uint64_t since;                    /* for reserve.h */
     uint64_t deadline;                 /* 0, or later than `step_ms` from now: that limit */
     const struct net_request *origin;  /* for txn_fan_out() */
-    enum txn_test test;
     /* The ops go in parts, one after the other. `ops`, `count` and the time limit are then those of the present one. */
     bool in_parts;
     bool shrinks; /* its transaction does, so a full disk accepts any op */

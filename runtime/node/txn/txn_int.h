@@ -37,7 +37,6 @@ struct node_txn {
     struct list reservations; /* of reserve.c */
     struct pool admitted;     /* of commit.c: transactions that make attempts, by namespace */
     struct forecast forecast;
-    uint64_t contended_until; /* of attempt.c; env_now() */
     bool stopped;
     struct node_txn_stats stats;
     _Atomic uint64_t last_client_write;

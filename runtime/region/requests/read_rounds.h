@@ -5,7 +5,7 @@
  *
  * A read gets a number when its round begins. A question has the last number that was given before it was sent, and the
  * terms in the answer are looked up after it has arrived. So a voter with the leader's term has not voted for a later
- * leader before any read up to that number arrived. docs/internals/decisions/0024-rounds-between-stores.md has the
+ * leader before any read up to that number arrived. docs/internals/decisions/0022-rounds-between-stores.md has the
  * proof.
  *
  * A leader asks only the nearest voters that make a majority. If a store answers late, the others are asked too. In all
