@@ -43,7 +43,7 @@ add_fuzz(wal MUTANTS 1500 USES model storage storage_testing raft env sim_world 
 add_fuzz(rows MUTANTS 1500 USES model storage raft env sim_world)
 add_fuzz(damage MUTANTS 1500 USES model storage raft env sim_world INCLUDES ${CMAKE_SOURCE_DIR}/runtime/storage)
 add_fuzz(txn MUTANTS 20000 USES model txn)
-add_fuzz(txn_request MUTANTS 30000 USES model proto decode txn storage node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node/txn)
+add_fuzz(txn_request MUTANTS 30000 USES model sharing proto decode txn storage node INCLUDES ${CMAKE_SOURCE_DIR}/runtime/node/txn)
 add_fuzz(procedure MUTANTS 3000 USES model txn script LINKS PkgConfig::luajit INCLUDES ${CMAKE_SOURCE_DIR}/runtime/script)
 add_fuzz(plain_sets MUTANTS 60 USES model txn script)
 add_fuzz(hyperloglog MUTANTS 3000 USES txn script INCLUDES ${CMAKE_SOURCE_DIR}/runtime/script)
