@@ -45,6 +45,21 @@ TEST(heartbeat_hibernating_replica_that_was_removed_is_replaced_by_the_next_peer
     cluster_free(c);
 }
 
+TEST(heartbeat_hibernating_leader_does_not_count_on_a_silent_voter)
+{
+    struct cluster *c = cluster_of(820, /* stores */ 3, /* behind_max */ 0);
+    struct machine *m = leader(c), *silent = machine(c, m->id % 3 + 1);
+    struct region_peer_change demote_other = { RAFT_CC_LEARNER, silent->id % 3 + 1, 0 };
+    run_for(c, 30 * SECOND);
+    silent->isolated = true;
+    run_for(c, 3 * SECOND);
+    struct region_info info = info_of(m, 1);
+    CHECK(info.asleep);
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &demote_other, 1, NULL),
+             ERR_FAILED_PRECONDITION);
+    cluster_free(c);
+}
+
 /* The voter's store may be one that a rule forbids, so its rows must not stay there for an hour. */
 TEST(heartbeat_hibernating_voter_finds_the_removal_that_a_broken_connection_has_lost)
 {

@@ -283,7 +283,8 @@ void region_read_confirmed(struct region *r, const struct raft_read *read)
 void region_read_answered(struct region *r, raft_id peer, raft_term term, uint64_t round)
 {
     uint64_t confirmed;
-    if (!raft_read_term_seen(r->raft, peer, term, round, &confirmed)) {
+    if (r->role != RAFT_LEADER || r->hs.term != term ||
+        !raft_read_term_seen(r->raft, peer, term, round, &confirmed)) {
         if (waits_for_stores(r))
             fall_back_to_raft(r);
         return;
