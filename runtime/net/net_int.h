@@ -66,17 +66,17 @@ struct net_conn {
     struct env_stream *stream;
     uint64_t id;
     enum net_conn_state state;
-    bool paused;      /* because of a limit nothing is read or handled */
-    bool reading_off; /* env_stream_pause() is in effect */
+    bool paused : 1;      /* because of a limit nothing is read or handled */
+    bool reading_off : 1; /* env_stream_pause() is in effect */
     /* net_conn_resume() is running; guards against re-entering it from the handlers that it calls */
-    bool in_resume;
-    bool stream_closed;          /* ops->closed was called */
-    bool ended;                  /* env_stream_end() was called: nothing more is written */
-    bool peer_ended;             /* the peer has ended its side */
-    bool no_memory;              /* no memory for input, so the next read closes the connection */
-    uint8_t spare_byte;          /* the buffer for that read */
-    bool have_peer;              /* `peer` is set */
-    bool in_shared;              /* `in` is the server's shared slab */
+    bool in_resume : 1;
+    bool stream_closed : 1;      /* ops->closed was called */
+    bool ended : 1;              /* env_stream_end() was called: nothing more is written */
+    bool peer_ended : 1;         /* the peer has ended its side */
+    bool no_memory : 1;          /* no memory for input, so the next read closes the connection */
+    bool have_peer : 1;          /* `peer` is set */
+    bool in_shared : 1;          /* `in` is the server's shared slab */
+    uint8_t spare_byte;          /* the buffer for a read with `no_memory` */
     uint64_t store, incarnation; /* of the peer, if it is a store or gateway; 0: a client */
     /* The peer is a store that has sent nothing since its hello. Its next frame closes its older connections. */
     bool must_replace_older;
@@ -87,11 +87,11 @@ struct net_conn {
     bool stranger;
     bool gateway; /* the peer has a gateway's certificate: pushes are refused */
     uint32_t inflight;
-    uint32_t polls,
-        poll_places;          /* the NET_WATCH requests among them; see NET_FEATURE_POLL_PLACES */
-    uint64_t user;            /* for whom it counts in server->places; 0: it has no place */
-    struct list link;         /* server->conns */
-    struct list before_hello; /* server->before_hello, while the state is NET_CONN_HELLO */
+    uint32_t polls;                 /* the NET_WATCH requests among them */
+    uint32_t poll_places;           /* see NET_FEATURE_POLL_PLACES */
+    uint64_t user;                  /* for whom it counts in server->places; 0: it has no place */
+    struct list link;               /* server->conns */
+    struct list before_hello;       /* server->before_hello, while the state is NET_CONN_HELLO */
     struct list among_strangers;    /* server->strangers */
     struct list wheel;              /* server->wheel */
     struct list dirty;              /* server->dirty, while it has unwritten output */
