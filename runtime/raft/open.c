@@ -68,6 +68,8 @@ err_t raft_open(const struct raft_cfg *cfg, const struct raft_boot *boot, struct
         r->cfg.max_msg_bytes = UINT64_MAX;
     if (r->cfg.max_inflight_msgs == 0)
         r->cfg.max_inflight_msgs = 256;
+    if (r->cfg.max_inflight_msgs > INT16_MAX) /* the size of struct raft_flight has 16 bits */
+        r->cfg.max_inflight_msgs = INT16_MAX;
     r->window = (struct raft_window){ .msgs = r->cfg.max_inflight_msgs,
                                       .bytes = cfg->max_inflight_bytes,
                                       .initial_bytes = cfg->first_inflight_bytes,

@@ -75,7 +75,7 @@ err_t raft_peer_reserve(struct raft_peer *p, const struct raft_window *w)
     struct raft_flight *f = &p->flight;
     if (p->state != RAFT_REPLICATE || f->count < f->cap)
         return ERR_OK;
-    uint32_t cap = f->cap == 0 ? 8 : f->cap * 2;
+    uint16_t cap = f->cap == 0 ? 8 : f->cap * 2;
     struct raft_flight_one *ring = w->mem(w->mem_ctx, NULL, cap * sizeof *ring);
     if (ring == NULL)
         return ERR_NOMEM;

@@ -25,7 +25,7 @@ struct raft_flight {
         raft_index last; /* index of the last entry */
         uint64_t bytes;
     } * ring;
-    uint32_t cap, head, count;
+    uint16_t cap, head, count;
     uint64_t bytes; /* of all unanswered appends */
 };
 
