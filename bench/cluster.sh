@@ -95,6 +95,7 @@ flotilla_start
 if [[ $wanted != *etcd* ]]; then
     :
 elif build_etcdload; then
+    # shellcheck disable=SC2119 # without TLS
     etcd_start || die "etcd does not answer"
     systems+=(etcd)
 else

@@ -36,6 +36,6 @@ printf ' %12s' 'native get' 'HTTP get' 'row of a scan' && echo
 for ((turn = 0; turn < ${TURNS:-3}; turn++)); do
     measure "$gets" native
     measure "$gets" python3 bench/programs/http_reads.py "$port" /v1/keys/k1 "$gets"
-    measure $((gets / 100 * 1000)) python3 bench/programs/http_reads.py "$port" '/v1/keys?limit=1000' $((gets / 100))
+    measure $((gets * 10)) python3 bench/programs/http_reads.py "$port" '/v1/keys?limit=1000' $((gets / 100))
     echo
 done

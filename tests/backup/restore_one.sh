@@ -13,7 +13,8 @@ restores() {
     cmp <("$f" -n "$1" kv dump) <("$f" -n copy-$copies kv dump) || failed "the copy of $1 differs"
 }
 
-node_new "$tmp/node" 'storage = { ballast_bytes = 0 },' && node_start || die 'the node did not start'
+node_new "$tmp/node" 'storage = { ballast_bytes = 0 },' || die 'init failed'
+node_start || die 'the node did not start'
 for name in before small after; do until_does "$f" namespace create $name; done
 noise >"$tmp/noise"
 until_does "$f" -n before kv load "$tmp/noise"
