@@ -226,6 +226,16 @@ local function count_areas(me, peers)
   return areas
 end
 
+--- A PD leader that is cut off answers itself until it has stepped down, which takes some seconds.
+---@param facts sentinel.Facts
+---@param peers sentinel.Peer[]
+---@return boolean
+local function reaches_pd_leader(facts, peers)
+  local has_fresh_peer = false
+  for _, peer in ipairs(peers) do has_fresh_peer = has_fresh_peer or peer.silent_s < FRESH_S end
+  return facts.pd_silent_s < FRESH_S and (has_fresh_peer or facts.is_gateway)
+end
+
 --- Loses the peers whose silence is their own fault. Behind a partition, a majority or an area with keys of its own
 --- still serves its clients.
 ---@param state sentinel.State
@@ -279,7 +289,7 @@ local function can_serve(facts, me, peers)
   for _, peer in ipairs(peers) do
     if peer.report.has_quorum and peer.silent_s < FRESH_S then return true end
   end
-  return facts.has_quorum or facts.pd_silent_s < FRESH_S
+  return facts.has_quorum or reaches_pd_leader(facts, peers)
 end
 
 ---@param state sentinel.State
@@ -443,7 +453,7 @@ local function round(facts, inbox, state)
   local peers, alternatives = sorted_peers(state), {}
   for _, peer in ipairs(peers) do alternatives[#alternatives + 1] = is_alternative(me, peer.report) and peer or nil end
   count_losses(state, can_serve(facts, me, peers), counted_losses)
-  judge_silence(state, peers, facts.pd_silent_s < FRESH_S)
+  judge_silence(state, peers, reaches_pd_leader(facts, peers))
 
   me.is_master = may_be_master(state, alternatives)
   local successor = find_successor(me, alternatives)

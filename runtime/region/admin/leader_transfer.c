@@ -67,7 +67,7 @@ static int best_target(const struct region *r, const struct raft_status *status,
 {
     int best = -1;
     for (unsigned i = 0; i < status->conf.n; i++) {
-        if (is_untried_voter(r, &status->conf, i) && region_hears(r, status, i) &&
+        if (is_untried_voter(r, &status->conf, i) && region_member_answers(r, status, i) &&
             status->peers[i].match >= match_min) {
             best = (int)i;
             match_min = status->peers[i].match;
@@ -86,7 +86,7 @@ static int next_target(const struct region *r, const struct raft_status *status)
         self++;
     for (unsigned step = 1; step < conf->n; step++) {
         unsigned i = (self + step) % conf->n;
-        if (is_untried_voter(r, conf, i) && region_hears(r, status, i))
+        if (is_untried_voter(r, conf, i) && region_member_answers(r, status, i))
             return (int)i;
     }
     return -1;

@@ -188,7 +188,7 @@ static bool all_members_have(const struct region *r, raft_index index)
     raft_status(r->raft, &s);
     for (unsigned i = 0; i < s.conf.n; i++)
         if (s.conf.id[i] != r->peer &&
-            (s.peers[i].match < index || !region_hears(r, &s, i) ||
+            (s.peers[i].match < index || !region_member_answers(r, &s, i) ||
              s.peers[i].state != RAFT_REPLICATE || region_snapshot_is_used(r, s.conf.id[i])))
             return false;
     return true;

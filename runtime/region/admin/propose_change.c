@@ -102,7 +102,7 @@ void region_propose_nothing(struct region *r)
     (void)!propose(r, entry, NULL);
 }
 
-bool region_hears(const struct region *r, const struct raft_status *s, unsigned i)
+bool region_member_answers(const struct region *r, const struct raft_status *s, unsigned i)
 {
     uint64_t store = region_meta_store(&r->meta, s->conf.id[i]);
     return s->peers[i].heard && (store == r->rs->store_id || !region_link_of(r->rs, store)->lost);
@@ -118,7 +118,7 @@ bool region_is_caught_up(const struct region *r, const struct raft_status *s, ra
         return false; /* one that is being healed takes entries, but applies none */
     for (unsigned i = 0; i < s->conf.n; i++)
         if (s->conf.id[i] == id)
-            return region_hears(r, s, i) && s->peers[i].state == RAFT_REPLICATE &&
+            return region_member_answers(r, s, i) && s->peers[i].state == RAFT_REPLICATE &&
                    s->peers[i].match + r->rs->config.limits.caught_up_entries >= s->commit;
     return false;
 }
