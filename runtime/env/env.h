@@ -136,8 +136,8 @@ void env_pace(struct env_pace *pace, size_t row_bytes, unsigned most);
 void env_stop(struct env *env);
 
 /* A mutex with a condition variable. For the few places where threads share state: blocking calls of a store
- * (storage/store.h), and script threads that wait for the loop. The simulator has one thread, so waiting there fails an
- * assertion. */
+ * (storage/store.h), and script threads that wait for the loop. In the simulator only admin verbs can wait; any other
+ * wait fails an assertion. */
 struct env_lock;
 MUST_USE err_t env_lock_new(struct env *env, struct env_lock **ret, struct err *e);
 void env_lock_free(struct env_lock *lock); /* NULL is allowed */

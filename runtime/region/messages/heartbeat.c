@@ -9,6 +9,7 @@
  *                                               compared (clock.c)
  *   a store was silent for one and a half       regions that it led wake up and elect another leader. After a broken
  *   election timeouts, or has restarted         connection one election timeout is enough, as for awake regions
+ *   most voters of region 1 are on lost stores  its leader wakes up, and steps down
  *   a store has restarted, or was lost and      leaders wake up, and find out what its replicas lack
  *   is back
  *   a replica got no message for an hour        it wakes up, and checks whether it is still a member (receive.c).
