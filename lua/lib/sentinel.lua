@@ -226,7 +226,7 @@ local function count_areas(me, peers)
   return areas
 end
 
---- A PD leader that is cut off answers itself until it has stepped down, which takes some seconds.
+--- A PD leader that is cut off answers itself for as long as its region hibernates.
 ---@param facts sentinel.Facts
 ---@param peers sentinel.Peer[]
 ---@return boolean

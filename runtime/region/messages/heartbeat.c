@@ -9,7 +9,6 @@
  *                                               compared (clock.c)
  *   a store was silent for one and a half       regions that it led wake up and elect another leader. After a broken
  *   election timeouts, or has restarted         connection one election timeout is enough, as for awake regions
- *   most voters of region 1 are on lost stores  its leader wakes up, and steps down
  *   a store has restarted, or was lost and      leaders wake up, and find out what its replicas lack
  *   is back
  *   a replica got no message for an hour        it wakes up, and checks whether it is still a member (receive.c).
@@ -133,24 +132,6 @@ static void wake_leaders_with_peer_on(struct region_store *rs, uint64_t store)
     }
 }
 
-/* The PD leader answers heartbeats without its log. So it would never notice in its sleep that it is cut off. */
-static void wake_pd_leader_without_majority(struct region_store *rs)
-{
-    struct region *r = region_find(rs, REGION_SYSTEM);
-    if (r == NULL || r->role != RAFT_LEADER || !raft_asleep(r->raft))
-        return;
-    struct raft_status s;
-    unsigned voters = 0, heard = 0;
-    raft_status(r->raft, &s);
-    for (unsigned i = 0; i < s.conf.n; i++) {
-        bool votes = (s.conf.voters >> i & 1) != 0;
-        voters += votes;
-        heard += votes && (s.conf.id[i] == r->peer || region_member_answers(r, &s, i));
-    }
-    if (2 * heard <= voters)
-        region_wake(r);
-}
-
 void region_heartbeat_tick(struct region_store *rs)
 {
     uint64_t election_ticks = rs->config.election_ticks;
@@ -163,7 +144,6 @@ void region_heartbeat_tick(struct region_store *rs)
             continue;
         link->lost = true;
         wake_regions_led_by(rs, link->store, /* is_lost */ true);
-        wake_pd_leader_without_majority(rs);
     }
 }
 

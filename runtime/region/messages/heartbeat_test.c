@@ -60,18 +60,6 @@ TEST(heartbeat_hibernating_leader_does_not_count_on_a_silent_voter)
     cluster_free(c);
 }
 
-TEST(heartbeat_hibernating_pd_leader_steps_down_when_it_is_cut_off)
-{
-    struct cluster *c = cluster_of(821, /* stores */ 3, /* behind_max */ 0);
-    struct machine *m = leader(c);
-    run_for(c, 30 * SECOND);
-    CHECK(info_of(m, 1).asleep);
-    m->isolated = true;
-    run_for(c, 6 * SECOND);
-    CHECK(!info_of(m, 1).leads);
-    cluster_free(c);
-}
-
 /* The voter's store may be one that a rule forbids, so its rows must not stay there for an hour. */
 TEST(heartbeat_hibernating_voter_finds_the_removal_that_a_broken_connection_has_lost)
 {
