@@ -2,7 +2,7 @@
 # Measures Flotilla as it is deployed: three nodes with TLS, exactly-once writes in a txn namespace, 256 regions, and
 # reads that trust no clock. Compares it with the last release in the same setting, and with etcd.
 #
-#   bench/deployed.sh [keys|large|contention]...      default: all, in about ten minutes
+#   bench/deployed.sh [keys|large|contention]...      default: all
 #
 #   keys         puts, gets and transactions at full load; one caller; 300 requests a second
 #   large        puts and gets of more rows than the nodes can cache
