@@ -226,7 +226,7 @@ local function count_areas(me, peers)
   return areas
 end
 
---- A PD leader that is cut off answers itself for as long as its region hibernates.
+--- A PD leader that is cut off answers itself for some seconds, until it has stepped down.
 ---@param facts sentinel.Facts
 ---@param peers sentinel.Peer[]
 ---@return boolean

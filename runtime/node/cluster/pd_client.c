@@ -436,6 +436,7 @@ static void heartbeat_self(struct node_pd_client *a)
 {
     struct buf answer = { 0 };
     struct err e = { 0 };
+    region_check_majority(a->node->regions, REGION_SYSTEM); /* heartbeats do not use its log */
     err_t rc = pd_handle_heartbeat(a->node->pd, buf_bytes(&a->heartbeat), &answer, &e);
     if (rc == ERR_OK)
         handle_response(a, buf_bytes(&answer));

@@ -105,6 +105,23 @@ void region_wake(struct region *r)
     region_schedule(r);
 }
 
+void region_check_majority(struct region_store *rs, uint64_t id)
+{
+    struct region *r = region_find(rs, id);
+    if (r == NULL || r->role != RAFT_LEADER || !raft_asleep(r->raft))
+        return;
+    struct raft_status s;
+    unsigned voters = 0, answering = 0;
+    raft_status(r->raft, &s);
+    for (unsigned i = 0; i < s.conf.n; i++) {
+        bool votes = (s.conf.voters >> i & 1) != 0;
+        voters += votes;
+        answering += votes && (s.conf.id[i] == r->peer || region_member_answers(r, &s, i));
+    }
+    if (2 * answering <= voters)
+        region_wake(r);
+}
+
 /* Wakes the hibernating regions that store `store` leads. If it `is_lost`, the followers that are awake stop waiting
  * for it too: another member's campaign may have woken them just now, and they would ignore the next one. */
 static void wake_regions_led_by(struct region_store *rs, uint64_t store, bool is_lost)

@@ -224,6 +224,24 @@ TEST(a_node_with_a_broken_link_serves_every_method_through_another)
         }
 }
 
+TEST(an_idle_pd_leader_that_is_cut_off_steps_down)
+{
+    struct sim_cluster *c = start(5);
+    struct region_info info;
+    unsigned leader = wait_for_leader(c);
+    struct region_store *regions = node_regions(sim_cluster_node(c, leader));
+    sim_cluster_run(c, 30 * SECOND);
+    CHECK(region_info(regions, REGION_SYSTEM, &info) == ERR_OK && info.leads && info.asleep);
+    for (unsigned other = 0; other <= GATEWAY; other++)
+        if (other != leader) {
+            sim_cluster_cut_link(c, leader, other);
+            sim_cluster_cut_link(c, other, leader);
+        }
+    sim_cluster_run(c, 5 * SECOND);
+    CHECK(!region_leads(regions, REGION_SYSTEM, NULL));
+    sim_cluster_free(c);
+}
+
 /* The leader sees the log of the node grow after its restart, but gets its hello only later. */
 TEST(a_node_that_restarts_behind_a_broken_link_is_not_taken_for_an_older_copy)
 {
