@@ -122,7 +122,8 @@ bool pd_is_leader(struct pd *pd)
         logger_info(pd->log, "this store is no longer the PD leader");
         pd_step_down(pd, ERR_NOT_LEADER);
     }
-    if (leads_region_1 && !pd->leads)
+    /* A session reads the rows only once, so a write that the last one has left must end first. */
+    if (leads_region_1 && !pd->leads && !pd->save.under_way)
         begin_session(pd, term);
     return pd->leads;
 }

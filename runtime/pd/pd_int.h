@@ -36,7 +36,6 @@ struct pd_save {
     struct env_timer timer;
     bool under_way;
     bool refused; /* region 1 was too busy for the write, which is repeated when the timer fires */
-    uint64_t session; /* the PD session in which the write began */
     struct pd_write write;
     struct buf bytes;         /* the encoded batch */
     struct catalog_plan plan; /* changes of the catalog in this write; {0}: none */

@@ -640,6 +640,27 @@ static void check_write_is_repeated(err_t refused)
     fixture_free(f);
 }
 
+/* A store that doubts its clock ends its session, but may go on leading region 1 in the same term. */
+TEST(pd_next_session_knows_the_write_that_the_last_one_has_left)
+{
+    struct fixture *f = fixture_new(/* seed */ 6, /* stores */ 5);
+    struct err e = { 0 };
+    struct pd_view view;
+    fixture_run(f, 2 * SECOND);
+    CHECK_OK(pd_set_desired_state(f->pd, 2, PD_STORE_DRAINING, &e), e);
+    while (f->write == NULL)
+        sim_world_run_for(f->world, SECOND / 1000);
+    f->leads = false;
+    CHECK(!pd_is_leader(f->pd));
+    f->leads = true;
+    while (!pd_is_leader(f->pd))
+        sim_world_run_for(f->world, SECOND / 1000);
+    fixture_run(f, SECOND / 5);
+    CHECK_OK(pd_get_view(f->pd, &view, &e), e);
+    CHECK_STR(view.stores[1].state, "draining");
+    fixture_free(f);
+}
+
 TEST(pd_repeats_a_write_that_met_another_epoch)
 {
     check_write_is_repeated(ERR_EPOCH_NOT_MATCH);

@@ -292,7 +292,7 @@ static void write_done(struct pd_write *w)
 {
     struct pd *pd = container_of(w, struct pd, save.write);
     err_t rc = w->rc;
-    bool same_session = pd->leads && pd->session == pd->save.session;
+    bool same_session = pd->leads; /* no other one begins during a write */
     if (same_session && rc == ERR_EPOCH_NOT_MATCH) {
         /* region 1 was split or has other peers by now: retry at once */
         write_rows(pd);
@@ -372,7 +372,6 @@ static void begin_write(struct env_timer *timer)
     }
     list_splice(&pd->save.waiting, &pd->waits);
     pd->save.under_way = true;
-    pd->save.session = pd->session;
     write_rows(pd);
 }
 
