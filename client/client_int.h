@@ -130,6 +130,7 @@ struct client_op {
     /* Below, MANY and RANGE mark the fields for those values of `keys`, and EXACTLY_ONCE those for that flag. */
     uint32_t ns, key_at, key_len; /* the key: offset and length in the body; MANY: the first key */
     uint32_t count;               /* MANY: writes in the batch; a transaction: its reads */
+    uint64_t place;               /* of a transaction, for its context */
     struct client_epoch region;   /* region and epoch that the context names */
     /* reads: the handle's settings of the same names, as they were when the get or the scan began */
     uint32_t stale_ms;

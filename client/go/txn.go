@@ -46,6 +46,13 @@ type Tx struct {
 	writes     map[string]*pb.TxnWrite
 	maxOffset  time.Duration // how far the cluster's timestamps may leap ahead; 0: not known
 	err        error         // keeps the transaction from committing
+	line       line
+}
+
+// A line is what the last conflict has told a transaction about its place among its rivals.
+type line struct {
+	place   uint64
+	hasTurn bool // other writers wait for the next attempt
 }
 
 // Transact runs fn in a serializable transaction, and commits it if fn returns nil. It needs a namespace
@@ -56,15 +63,19 @@ type Tx struct {
 // returns that error, unless fn may have seen an inconsistent state: then it runs again too.
 func (c *Client) Transact(ctx context.Context, fn func(tx *Tx) error) error {
 	deadline := c.deadline(ctx)
+	var last line
 	for attempt := 0; ; attempt++ {
 		if err := ctx.Err(); err != nil {
 			return interrupted(err, nil)
 		}
 		tx := c.begin(ctx)
-		tx.deadline = deadline
+		tx.deadline, tx.line = deadline, last
 		isOutdated, err := tx.run(fn)
 		if !isOutdated {
 			return err
+		}
+		if last = tx.line; last.hasTurn && time.Now().Before(deadline) && ctx.Err() == nil {
+			continue
 		}
 		cause := context.DeadlineExceeded
 		if pause := backoff(attempt, 2*time.Millisecond, 64*time.Millisecond, 0); pause < time.Until(deadline) {
@@ -82,7 +93,7 @@ func (c *Client) begin(ctx context.Context) *Tx {
 
 // run makes an attempt. isOutdated means that it has written nothing, and that its reads no longer hold.
 func (tx *Tx) run(fn func(*Tx) error) (isOutdated bool, err error) {
-	trusted := 1 // a single read has seen one point in time
+	trusted := tx.trustedReads()
 	func() {
 		defer tx.isDone.Store(true)
 		err = fn(tx)
@@ -106,11 +117,20 @@ func (tx *Tx) run(fn func(*Tx) error) (isOutdated bool, err error) {
 	return false, err
 }
 
+// trustedReads returns how many reads alone need no request. A single read has seen one point in time,
+// but only a request ends the transaction's turn.
+func (tx *Tx) trustedReads() int {
+	if tx.line.hasTurn {
+		return 0
+	}
+	return 1
+}
+
 // commit fails with ErrAborted if a read no longer holds, and with ErrConflict if a condition is false.
 func (tx *Tx) commit() (*pb.TxnResponse, error) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	if tx.err != nil || len(tx.writes)+len(tx.conditions) == 0 && len(tx.reads) <= 1 {
+	if tx.err != nil || len(tx.writes)+len(tx.conditions) == 0 && len(tx.reads) <= tx.trustedReads() {
 		return nil, tx.err
 	}
 	return tx.send(tx.conditions, tx.writesIn(Range{}))
@@ -121,6 +141,7 @@ func (tx *Tx) send(conditions []*pb.TxnCheck, writes []*pb.TxnWrite) (*pb.TxnRes
 	var done pb.TxnResponse
 	o := &op{method: pb.Method_METHOD_TXN, response: &done, deadline: tx.deadline}
 	request := &pb.TxnRequest{Context: &o.context, NamespaceId: tx.client.namespace, Writes: writes}
+	o.context.Place = tx.line.place
 	request.Checks = append(append(request.Checks, tx.reads...), conditions...)
 	if len(writes) > 0 {
 		request.Key, o.writes = writes[0].Key, 1
@@ -129,6 +150,7 @@ func (tx *Tx) send(conditions []*pb.TxnCheck, writes []*pb.TxnWrite) (*pb.TxnRes
 	}
 	o.request, o.key = request, string(request.Key)
 	err := tx.client.do(tx.ctx, o)
+	tx.line = line{done.Place, done.HasTurn}
 	switch failed := int64(done.FailedCheck); {
 	case err == nil:
 		return &done, nil

@@ -115,6 +115,10 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
         size += pb_fixed64_size(PB_CONTEXT_CLIENT_ID, op->once.client) +
                 pb_fixed64_size(PB_CONTEXT_SEQ, op->once.seq) +
                 pb_fixed64_size(PB_CONTEXT_ANSWERED, lowest_pending);
+    /* A place is only a hint, and has no room beside the largest ids and epochs. */
+    size_t with_place = size + pb_fixed64_size(PB_CONTEXT_PLACE, op->place);
+    bool has_place = pb_item_size(PB_KEY_REQUEST_CONTEXT, with_place) <= CLIENT_CONTEXT_MAX;
+    size = has_place ? with_place : size;
     op->context_len = size == 0 ? 0 : (uint32_t)pb_item_size(PB_KEY_REQUEST_CONTEXT, size);
     if (size == 0)
         return;
@@ -131,6 +135,7 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     pb_put_u64(&at, PB_CONTEXT_AT, at_stamp);
     pb_put_u64(&at, PB_CONTEXT_CONTINUES_BATCH, client_continues_batch(op));
     pb_put_u64(&at, PB_CONTEXT_BYPASSES_INDEXES, bypasses);
+    pb_put_fixed64(&at, PB_CONTEXT_PLACE, has_place ? op->place : 0);
     if (exactly_once) {
         pb_put_fixed64(&at, PB_CONTEXT_CLIENT_ID, op->once.client);
         pb_put_fixed64(&at, PB_CONTEXT_SEQ, op->once.seq);

@@ -113,6 +113,7 @@ static struct client_op *encode(struct flotilla_txn *tx)
     op->key_at = (uint32_t)(head - key.len);
     op->key_len = (uint32_t)key.len;
     op->count = tx->reads.count;
+    op->place = tx->place;
     return op;
 }
 
@@ -147,6 +148,7 @@ struct commit {
     struct client_wait wait;
     struct flotilla_committed result;
     uint32_t conditions;
+    struct flotilla_txn *tx;
 };
 
 static void finish_commit(struct client_op *op, const struct client_reply *reply)
@@ -159,6 +161,8 @@ static void finish_commit(struct client_op *op, const struct client_reply *reply
                                              .version = r.version,
                                              .sum = (int64_t)(sum >> 1 ^ -(sum & 1)),
                                              .failed_check = failed < c->conditions ? failed : 0 };
+    c->tx->place = client_message_u64(reply->body, PB_TXN_RESPONSE_PLACE);
+    c->tx->has_turn = client_message_u64(reply->body, PB_TXN_RESPONSE_HAS_TURN) != 0;
     if (r.code == FLOTILLA_CONFLICT && failed >= c->conditions)
         r = (struct flotilla_result){ .code = FLOTILLA_INTERNAL,
                                       .message = "the server names a check that was not sent" };
@@ -166,13 +170,15 @@ static void finish_commit(struct client_op *op, const struct client_reply *reply
 }
 
 /* Sends the transaction, and waits for the result. It needs no request if it has nothing but `trusted_reads` reads: a
- * single read has seen one moment. */
+ * single read has seen one moment. But only a request ends its turn. */
 static int send_and_wait(struct flotilla_txn *tx, uint32_t trusted_reads,
                          struct flotilla_committed *ret, struct flotilla_error *error)
 {
-    struct commit c = { .result.stamp = tx->f->seen_stamp, .conditions = tx->conditions.count };
-    bool needs_request =
-        tx->write_count + tx->conditions.count > 0 || tx->reads.count > trusted_reads;
+    struct commit c = { .result.stamp = tx->f->seen_stamp,
+                        .conditions = tx->conditions.count,
+                        .tx = tx };
+    bool needs_request = tx->write_count + tx->conditions.count > 0 ||
+                         tx->reads.count > (tx->has_turn ? 0 : trusted_reads);
     struct client_op *op = needs_request && tx->failure.code == FLOTILLA_OK ? encode(tx) : NULL;
     int rc = tx->failure.code;
     if (op != NULL) {
@@ -244,8 +250,9 @@ bool flotilla_txn_retry(struct flotilla_txn *tx, struct flotilla_error *error)
     struct flotilla *f = tx->f;
     if (!is_outdated(tx, error))
         return false;
-    uint64_t now = client_now(f), due = now + client_op_pause(f, tx->retries, RETRY_LEAST_MS,
-                                                              RETRY_MOST_MS, CLIENT_NO_BACKOFF);
+    uint64_t now = client_now(f), due = now;
+    if (!tx->has_turn)
+        due += client_op_pause(f, tx->retries, RETRY_LEAST_MS, RETRY_MOST_MS, CLIENT_NO_BACKOFF);
     if (tx->retries++ == 0)
         tx->retry_until = now + f->timeout_ms * MS;
     if (due >= tx->retry_until) {

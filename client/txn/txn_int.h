@@ -45,6 +45,8 @@ struct flotilla_txn {
     uint64_t max_offset_ms; /* from the last response to a read */
     unsigned retries;
     uint64_t retry_until; /* set by the first retry */
+    uint64_t place;       /* these two are those of the last TxnResponse */
+    bool has_turn;
 };
 
 static inline struct flotilla_bytes client_public_bytes(struct bytes b)

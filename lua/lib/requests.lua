@@ -5,6 +5,7 @@
 
 local requests = {}
 
+local STAMPS_PER_MS = 65536
 local EVENT_KINDS = { 'put', 'delete', 'expire' }
 local COUNT_MAX, POLL_MS_MAX, U64_MAX = 2 ^ 32 - 1, 1000, '18446744073709551615'
 -- A stamp that cannot be read must not count as "now". It becomes one of these, which the node refuses.
@@ -90,10 +91,13 @@ commands['txn.commit'] = function(given, send, pick)
     -- the node's refusal has the limits
     if type(write) == 'table' and write.ttl_ms ~= nil and not whole(write.ttl_ms) then write.ttl_ms = 0 end
   end
-  local result = send { checks = given.checks, writes = given.writes }
+  local place = whole(given.place)
+  local result = send { checks = given.checks, writes = given.writes, context = place and { place = place } }
   local is_conflict = result.status.code ~= 0
   result.failed_check = is_conflict and result.failed_check + 1 or nil
-  return pick(result, { 'version', 'sum', 'failed_check' })
+  if whole(result.place) == '0' then result.place = nil end
+  result.failed_at_ms = result.place and math.floor(tonumber(whole(result.hlc)) / STAMPS_PER_MS)
+  return pick(result, { 'version', 'sum', 'failed_check', 'place', 'failed_at_ms' })
 end
 
 commands['txn.snapshot'] = function(given, send, pick)

@@ -9,7 +9,8 @@ local txn = {}
 local VERSION, ABSENT, EXISTS, VALUE, RANGE, UNCHANGED, EXPIRY = 1, 2, 3, 4, 5, 6, 8
 local PUT, DELETE, ADD, TOUCH, EXPIRE = 1, 2, 3, 4, 6
 local STAMP_OF_READ = 1 -- as the version of a check
-local ATTEMPTS_MAX, PAGE_ROWS = 100, 1000
+local PAGE_ROWS = 1000
+local ATTEMPTS_MAX, PATIENCE_MS = 100, 5000 -- the first counts on stores of release 0.7, which tell no time
 
 ---@alias ConsoleCall fun(name: string, arguments: table): any  host.call for one namespace
 
@@ -19,6 +20,7 @@ local ATTEMPTS_MAX, PAGE_ROWS = 100, 1000
 ---@field conditions table[]
 ---@field rows table<string, table>  what gets have read
 ---@field writes table<string, table>
+---@field last table  the result of the last txn.commit of any attempt
 local Tx = {}
 Tx.__index = Tx
 
@@ -246,7 +248,8 @@ local function commit(tx)
   for i, read in ipairs(tx.reads) do checks[i] = read end
   for _, condition in ipairs(tx.conditions) do checks[#checks + 1] = condition end
   for _, write in pairs(tx.writes) do writes[#writes + 1] = write end
-  local result = #checks + #writes > 0 and tx.call('txn.commit', { checks = checks, writes = writes }) or {}
+  local result = #checks + #writes > 0 and tx.call('txn.commit', { checks = checks, writes = writes, place = tx.last.place }) or {}
+  tx.last = result
   if not result.failed_check then return result end
   if result.failed_check <= #tx.reads then return nil end
   local key = ('%q'):format(checks[result.failed_check].key):gsub('\n', 'n') -- %q keeps a line end, after a backslash
@@ -263,8 +266,9 @@ local function pack(...) return { n = select('#', ...), ... } end
 ---@return table committed  the result of txn.commit
 ---@return any ...  the results of `body`
 function txn.run(call, body)
-  for _ = 1, ATTEMPTS_MAX do
-    local tx = setmetatable({ call = call, reads = {}, conditions = {}, rows = {}, writes = {} }, Tx)
+  local last, attempts, began_ms = {}, 0, nil
+  repeat
+    local tx = setmetatable({ call = call, reads = {}, conditions = {}, rows = {}, writes = {}, last = last }, Tx)
     local results = pack(pcall(body, tx))
     setmetatable(tx, ended)
     if results.n == 3 and not results[2] and results[3] == nil then
@@ -279,8 +283,11 @@ function txn.run(call, body)
     end
     if committed and not results[1] then error(results[2], 0) end
     if committed then return committed, unpack(results, 2, results.n) end
-  end
-  error(("ABORTED: others have changed the transaction's keys in each of %d attempts"):format(ATTEMPTS_MAX), 0)
+    last, attempts = tx.last, attempts + 1
+    local now_ms = last.failed_at_ms
+    began_ms = began_ms or now_ms
+  until now_ms and now_ms - began_ms >= PATIENCE_MS or not now_ms and attempts >= ATTEMPTS_MAX
+  error(("ABORTED: others have changed the transaction's keys in each of %d attempts"):format(attempts), 0)
 end
 
 return txn

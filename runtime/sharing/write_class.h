@@ -10,8 +10,6 @@
  *   upkeep       passes    passes             needs a little room  limited            passes
  *   ends locks   passes    passes             passes               urgent             passes
  *
- * A transaction over regions is throttled when it locks, even if it only renews a lease.
- *
  * No request of a client has a field for its class, and none is decoded as one of the last two. */
 #pragma once
 

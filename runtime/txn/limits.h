@@ -12,8 +12,11 @@ struct txn_limits {
     uint32_t step_ms;  /* after which a step gives up on the regions that have not applied it */
     uint32_t wait_ms;  /* of one request for locks; its client then sends it again */
     uint32_t stuck_ms; /* age of a committed lock from which reads no longer wait for it */
-    uint32_t turn_ms;  /* for which a transaction holds back its rivals on one node */
+    uint32_t
+        turn_ms; /* for which a transaction holds back its rivals on one node, or its checks wait */
     uint32_t tries_without_turn; /* of a transaction with checks */
+    uint32_t starving_ms;        /* age from which a client's transaction reserves what it checks */
+    uint32_t reservations;       /* keys and ranges that such transactions reserve on a store */
     uint32_t resolving;          /* attempts that a store resolves at a time */
     uint32_t store_leases;       /* different leases of the keys of a store */
     struct {

@@ -9,14 +9,14 @@ add_layer(sim_cluster USES assert backup recover base model sharing env fields p
           loads/side_quotas.c loads/side_residency.c loads/side_switchover.c loads/side_tours.c loads/tour_assertions.c loads/tour_keys.c loads/tour_txn.c
   LINKS PkgConfig::luajit
   TEST_USES eventual script storage_testing
-  TESTS tests/addresses_test.c tests/apps_test.c tests/assertions_load_test.c tests/assertions_memory_test.c tests/assertions_refusal_test.c tests/assertions_shards_test.c tests/assertions_test.c tests/backup_confirm_test.c tests/damage_test.c tests/backup_test.c tests/callers_test.c tests/calls_test.c tests/catch_up_test.c tests/codecs_test.c tests/day_test.c tests/checks_test.c tests/downloads_test.c tests/drop_many_test.c tests/drop_test.c tests/eventual_clock_test.c tests/eventual_load_test.c tests/eventual_read_test.c tests/eventual_refusals_test.c tests/eventual_test.c tests/failover_test.c tests/forgotten_test.c tests/founding_test.c tests/full_disk_test.c tests/functions_test.c tests/handover_test.c tests/hashed_growth_test.c tests/hashed_repeats_test.c tests/hashed_test.c tests/history_test.c tests/hung_disk_test.c tests/loads_test.c tests/local_reads_test.c tests/merge_test.c tests/placement_test.c tests/policy_test.c tests/queries_test.c tests/quotas_test.c tests/recover_drop_test.c tests/redis_calls_test.c tests/refusals_test.c tests/region_check_test.c tests/replies_test.c tests/reverse_test.c tests/run_test.c tests/seeds_test.c tests/sentinel_test.c tests/slots_growth_test.c tests/slow_link_test.c tests/tso_test.c tests/txn_outage_test.c tests/txn_test.c tests/versions_test.c tests/waiters_test.c tests/watch_test.c)
+  TESTS tests/addresses_test.c tests/apps_test.c tests/assertions_load_test.c tests/assertions_memory_test.c tests/assertions_refusal_test.c tests/assertions_shards_test.c tests/assertions_test.c tests/backup_confirm_test.c tests/damage_test.c tests/backup_test.c tests/callers_test.c tests/calls_test.c tests/catch_up_test.c tests/codecs_test.c tests/contention_test.c tests/day_test.c tests/checks_test.c tests/downloads_test.c tests/drop_many_test.c tests/drop_test.c tests/eventual_clock_test.c tests/eventual_load_test.c tests/eventual_read_test.c tests/eventual_refusals_test.c tests/eventual_test.c tests/failover_test.c tests/forgotten_test.c tests/founding_test.c tests/full_disk_test.c tests/functions_test.c tests/handover_test.c tests/hashed_growth_test.c tests/hashed_repeats_test.c tests/hashed_test.c tests/history_test.c tests/hung_disk_test.c tests/loads_test.c tests/local_reads_test.c tests/merge_test.c tests/placement_test.c tests/policy_test.c tests/queries_test.c tests/quotas_test.c tests/recover_drop_test.c tests/redis_calls_test.c tests/refusals_test.c tests/region_check_test.c tests/replies_test.c tests/reverse_test.c tests/run_test.c tests/seeds_test.c tests/sentinel_test.c tests/slots_growth_test.c tests/slow_link_test.c tests/tso_test.c tests/txn_outage_test.c tests/txn_test.c tests/versions_test.c tests/waiters_test.c tests/watch_test.c)
 file(GLOB_RECURSE lua_loads RELATIVE ${CMAKE_SOURCE_DIR} CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/sim/redis/*.lua
   ${CMAKE_SOURCE_DIR}/sim/apps/*.lua)
 embed_files(layer_sim_cluster side_lua_files ${CMAKE_SOURCE_DIR} ${lua_loads} client/lua/flotilla/msgpack.lua lua/app/keys.lua)
 embed_files(layer_sim_cluster sim_program_scripts ${CMAKE_CURRENT_SOURCE_DIR}/program posix.lua reader.lua)
 target_link_options(sim_cluster_codecs_test PRIVATE -Wl,--wrap=net_peers_call)
 # loads_test is not among them, so that the lane dev has the random workload with sanitizers.
-foreach(subject assertions assertions_load backup eventual eventual_load eventual_read hashed merge placement policy queries
+foreach(subject assertions assertions_load backup contention eventual eventual_load eventual_read hashed merge placement policy queries
                 drop_many redis_calls run seeds slow_link txn)
   add_long_tests(sim_cluster.${subject}_test)
 endforeach()
@@ -26,6 +26,7 @@ foreach(subject apps assertions assertions_memory eventual_read hashed_repeats) 
   target_link_options(sim_cluster_${subject}_test PRIVATE -Wl,--wrap=net_peers_open)
 endforeach()
 target_link_options(sim_cluster_txn_test PRIVATE -Wl,--wrap=region_propose)
+target_link_options(sim_cluster_contention_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_full_disk_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_refusals_test PRIVATE -Wl,--wrap=region_propose)
 target_link_options(sim_cluster_history_test PRIVATE -Wl,--wrap=region_propose)

@@ -136,6 +136,8 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     draw(&p, &ret->call.idle_ms, 2000, 60000);
     draw(&p, &ret->reply.whole_bytes, 16, 1024);
     draw(&p, &ret->sweep.span_rows, 1, 4);
+    draw(&p, &ret->starving_ms, 1, 500);
+    draw(&p, &ret->reservations, 1, 16);
 }
 
 void limits_draw_procedures(struct prng *prng, struct config *config)

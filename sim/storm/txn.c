@@ -330,9 +330,10 @@ static void choose_keys(struct storm_txns *t)
 {
     struct storm *s = t->storm;
     /* the locks of calls would slow a race down */
-    uint64_t percent = storm_random(s, s->draw.txn.callers > 0 ? 60 : 0, 99);
-    enum sim_txn_habit habit = percent < 50   ? SIM_TXN_GUESSES
-                               : percent < 68 ? SIM_TXN_LEASES
+    uint64_t percent = storm_random(s, s->draw.txn.callers > 0 ? 54 : 0, 99);
+    enum sim_txn_habit habit = percent < 40   ? SIM_TXN_GUESSES
+                               : percent < 60 ? SIM_TXN_SKEW
+                               : percent < 72 ? SIM_TXN_LEASES
                                               : SIM_TXN_MIXED;
     s->is_race = habit != SIM_TXN_MIXED;
     t->focus_until_ns =
@@ -528,6 +529,11 @@ void storm_txns_finish(struct storm *s)
     if (s->draw.txn.callers > 0)
         finish_calls(s);
     t->is_healthy = true;
+    while (!sim_txn_clients_contend(t->clients, storm_now(s))) {
+        storm_run_for(s, 20 * MS);
+        storm_machines_update(s);
+    }
+    check_tracker(t);
     wait_for_sweepers(s);
     for (unsigned i = 0; i < (s->is_short ? 1 : LAST_WRITES); i++)
         write_and_sweep(s);

@@ -6,12 +6,14 @@
  * Some checks are guessed in place of a read. Clients look into the tracker to choose keys and values that race. */
 #include "load_int.h"
 
+#include "base/duration.h"
+#include "fields/txnpb.h"
 #include "sim_check/serial.h"
 
 enum { ROUNDS_MAX = 3, READS_MAX = 3, REPETITIONS_MAX = 3 };
 
 /* If a key has a value twice during a transaction, the checks cannot tell which of these it has seen. */
-enum { GUESSED_VALUES = 32, GUESSED_KEYS = 3 };
+enum { GUESSED_VALUES = 32, GUESSED_KEYS = 3, SKEWED_KEYS = 4 };
 
 enum { TWIN = SIM_TXN_CLIENTS_MAX }; /* as the item of a request */
 
@@ -36,6 +38,7 @@ typedef void done_fn(struct sim_txn_clients *t, struct client *c, err_t rc, stru
 
 struct client {
     uint64_t id, seq;
+    uint64_t place; /* of its last conflict; 0 after any other result */
     unsigned rounds_left;
     struct draft draft;
     /* the running request */
@@ -56,7 +59,19 @@ struct sim_txn_clients {
     enum sim_txn_habit habit;
     uint64_t stamp; /* the last read stamp */
     size_t twin;    /* the request of which a copy runs beside its client's; TRACKER_NONE: none */
+    struct {
+        uint64_t until_ns; /* 0: sim_txn_clients_contend() is not running */
+        uint64_t
+            commit_ns; /* when the attempt stops waiting for its rival; 0: it has not begun to */
+        unsigned key;
+        bool has_committed;
+    } contest;
 };
+
+static bool is_contest(const struct sim_txn_clients *t)
+{
+    return t->contest.until_ns != 0;
+}
 
 static unsigned draw(struct sim_txn_clients *t, unsigned below)
 {
@@ -88,7 +103,7 @@ static void end_round(struct sim_txn_clients *t, struct client *c)
 {
     arena_free(&c->draft.arena);
     c->draft = (struct draft){ 0 };
-    if (--c->rounds_left > 0)
+    if (!is_contest(t) && --c->rounds_left > 0)
         go_on(t, c);
 }
 
@@ -141,7 +156,9 @@ static unsigned orphaned_keys(const struct tracker *tr)
 static bool draw_range(struct sim_txn_clients *t, struct client *c)
 {
     bool is_range = draw(t, t->habit == SIM_TXN_MIXED ? 3 : 12) == 0;
-    c->from = draw_key(t, t->habit == SIM_TXN_LEASES ? mortal_keys(t->tracker) : 0);
+    c->from = draw_key(t, t->habit == SIM_TXN_LEASES ? mortal_keys(t->tracker)
+                          : t->habit == SIM_TXN_SKEW ? t->focus
+                                                     : 0);
     c->to = c->from + 1 + (is_range ? draw(t, TRACKER_KEYS - c->from) : 0);
     c->reverse = is_range && draw(t, 3) == 0;
     return is_range;
@@ -222,7 +239,7 @@ static enum txn_check_kind add_check(struct sim_txn_clients *t, struct client *c
     };
     enum txn_check_kind kind =
         c->to > c->from + 1 ? TXN_CHECK_RANGE
-                            : kinds[row != NULL][draw(t, t->habit == SIM_TXN_LEASES ? 3 : 5)];
+                            : kinds[row != NULL][draw(t, t->habit >= SIM_TXN_LEASES ? 3 : 5)];
     PbTxnCheck *check =
         PB_NEW(&c->draft.arena, TxnCheck, .kind = kind, .key = to_pb(tracker_name(c->from)));
     if (kind == TXN_CHECK_RANGE && c->to < TRACKER_KEYS)
@@ -310,7 +327,7 @@ static void read_keys(struct sim_txn_clients *t, struct client *c)
 {
     struct tracker_request q = tracker_blank();
     bool is_range = draw_range(t, c);
-    c->stale = draw(t, 10) == 0;
+    c->stale = draw(t, 10) == 0 && !is_contest(t);
     c->reached = c->reverse ? 0 : t->tracker->keys[c->from].sealed;
     c->method = NET_TXN_READ;
     PB_ENCODE(&c->body, PB(TxnReadRequest, .context = PB(Context, .stale_ms = c->stale ? 5000 : 0),
@@ -458,7 +475,7 @@ static void add_write(struct sim_txn_clients *t, struct draft *d, unsigned key, 
     } else if ((d->live & bit) && draw(t, 2) == 0) {
         w->kind = TXN_WRITE_DELETE;
         q->deletes |= bit;
-    } else if (q->adds == 0 && draw(t, 5) == 0) {
+    } else if (q->adds == 0 && draw(t, t->habit == SIM_TXN_SKEW ? 20 : 5) == 0) {
         w->kind = TXN_WRITE_ADD;
         q->delta = prng_range(t->host->prng, UINT64_C(1) << 32, UINT64_C(1) << 48);
         w->delta = (int64_t)q->delta;
@@ -467,7 +484,8 @@ static void add_write(struct sim_txn_clients *t, struct draft *d, unsigned key, 
         w->kind = TXN_WRITE_PUT;
         w->value = text_of(d, q->number);
         q->puts |= bit;
-        if (draw(t, may_attach || t->habit == SIM_TXN_LEASES ? 8 : 2) != 0)
+        if (t->habit != SIM_TXN_SKEW &&
+            draw(t, may_attach || t->habit == SIM_TXN_LEASES ? 8 : 2) != 0)
             *(may_attach ? &q->attached : &q->mortal) |= bit;
     }
     if ((q->touches | q->mortal) & bit) {
@@ -486,10 +504,15 @@ static void encode_transaction(struct sim_txn_clients *t, struct client *c, PbCo
     struct draft *d = &c->draft;
     unsigned live = writable(t, d->live), keys = 0,
              count = t->habit == SIM_TXN_MIXED || draw(t, 8) == 0 ? 1 + draw(t, 3) : 1;
-    if (d->message->n_checks > 0 && draw(t, 6) < (t->habit == SIM_TXN_GUESSES ? 5 : 1))
+    unsigned unread = t->focus;
+    for (size_t i = 0; i < d->message->n_checks; i++)
+        unread &= ~(1u << d->bases[i].from);
+    if (t->habit == SIM_TXN_SKEW)
+        count = 1 + (draw(t, 3) != 0);
+    else if (d->message->n_checks > 0 && draw(t, 6) < (t->habit == SIM_TXN_GUESSES ? 5 : 1))
         count = 0;
     for (unsigned i = 0; i < count; i++)
-        keys |= 1u << draw_written(t, live);
+        keys |= 1u << (t->habit == SIM_TXN_SKEW ? draw_key(t, unread) : draw_written(t, live));
     d->request.number = draw_value(t, keys);
     d->request.ttl_ms =
         1 + draw(t, t->habit == SIM_TXN_LEASES ? 32u << draw(t, 4) : 8u << draw(t, 11));
@@ -502,6 +525,11 @@ static void encode_transaction(struct sim_txn_clients *t, struct client *c, PbCo
     d->message->key =
         keys != 0 ? d->message->writes[d->message->n_writes - 1]->key : d->message->checks[0]->key;
     d->message->context = context;
+    /* Reservations would slow a race down. A client may also make up a place. */
+    if (is_contest(t) || (t->habit == SIM_TXN_MIXED && draw(t, 4) == 0))
+        context->place = is_contest(t) || draw(t, 2) == 0
+                             ? c->place
+                             : t->stamp - hlc_pack(draw(t, 1u << draw(t, 11)), 0) + draw(t, 1000);
     c->method = NET_TXN;
     PB_ENCODE(&c->body, d->message);
 }
@@ -597,6 +625,10 @@ static void written(struct sim_txn_clients *t, struct client *c, err_t rc, struc
         q->version = result->version;
         q->sum = (uint64_t)result->sum;
     }
+    c->place = rc == ERR_CONFLICT && c->method == NET_TXN
+                   ? pb_last(response, PB_TXN_RESPONSE_PLACE).value
+                   : 0;
+    t->contest.has_committed |= is_contest(t) && c == t->clients && rc == ERR_OK;
     if ((rc == ERR_CONFLICT || rc == ERR_LEASE_EXPIRED) && c->method == NET_TXN &&
         !has_cause(t, &c->draft, rc,
                    must_have(PB_DECODE(TxnResponse, response, &c->draft.arena, NULL))))
@@ -625,9 +657,9 @@ static void write_keys(struct sim_txn_clients *t, struct client *c)
         encode_plain_write(t, c, context);
     else
         encode_transaction(t, c, context);
-    c->draft.repetitions = context->seq != 0 ? REPETITIONS_MAX : 0;
+    c->draft.repetitions = context->seq != 0 && !is_contest(t) ? REPETITIONS_MAX : 0;
     call(t, c, &c->draft.request, written);
-    if (context->seq != 0 && t->twin == TRACKER_NONE && draw(t, 8) == 0) {
+    if (c->draft.repetitions > 0 && t->twin == TRACKER_NONE && draw(t, 8) == 0) {
         t->twin = c->request;
         tracker_repeat(t->tracker, c->request);
         send_body(t, c, TWIN);
@@ -639,9 +671,18 @@ static void write_keys(struct sim_txn_clients *t, struct client *c)
 static unsigned draw_checks(struct sim_txn_clients *t)
 {
     uint64_t value;
+    if (t->habit == SIM_TXN_SKEW)
+        return 1 + (draw(t, 4) == 0);
     if (t->habit != SIM_TXN_GUESSES)
         return draw(t, t->habit == SIM_TXN_MIXED ? READS_MAX + 1 : 2);
     return find_contested(t, &value) != NULL || draw(t, 6) == 0 ? 0 : 2 + (draw(t, 4) == 0);
+}
+
+static void begin_draft(struct sim_txn_clients *t, struct draft *d, unsigned reads)
+{
+    arena_free(&d->arena);
+    *d = (struct draft){ .request = tracker_blank(), .reads_left = reads };
+    d->message = PB_NEW(&d->arena, TxnRequest, .namespace_id = t->host->ns);
 }
 
 static void go_on(struct sim_txn_clients *t, struct client *c)
@@ -649,11 +690,10 @@ static void go_on(struct sim_txn_clients *t, struct client *c)
     struct draft *d = &c->draft;
     bool begins = d->message == NULL;
     buf_clear(&c->body);
-    if (begins) {
-        d->message = PB_NEW(&d->arena, TxnRequest, .namespace_id = t->host->ns);
-        d->request = tracker_blank();
-        d->reads_left = draw_checks(t);
-    }
+    if (is_contest(t))
+        return;
+    if (begins)
+        begin_draft(t, d, draw_checks(t));
     bool reads_plainly = begins && draw(t, t->habit == SIM_TXN_MIXED ? 4 : 16) == 0;
     while (!reads_plainly && d->reads_left > 0 &&
            draw(t, 16) < (t->habit == SIM_TXN_GUESSES ? 14 : 1))
@@ -679,9 +719,52 @@ void sim_txn_client_act(struct sim_txn_clients *t, unsigned client)
 void sim_txn_clients_focus(struct sim_txn_clients *t, unsigned keys, enum sim_txn_habit habit)
 {
     t->habit = habit;
-    t->focus = habit == SIM_TXN_GUESSES ? 0 : keys;
-    for (unsigned i = 0; habit == SIM_TXN_GUESSES && i < GUESSED_KEYS; i++)
+    unsigned own = habit == SIM_TXN_GUESSES ? GUESSED_KEYS
+                   : habit == SIM_TXN_SKEW  ? SKEWED_KEYS
+                                            : 0;
+    t->focus = own > 0 ? 0 : keys;
+    for (unsigned i = 0; i < own; i++)
         t->focus |= 1u << draw_key(t, ~t->focus);
+}
+
+/* The first client reads the key, and commits when the second has written it, or seems to be held up. */
+bool sim_txn_clients_contend(struct sim_txn_clients *t, uint64_t now_ns)
+{
+    enum { PATIENCE_S = 20, RIVAL_MS = 200 };
+    struct client *c = t->clients, *rival = c + 1;
+    bool is_idle = c->done == NULL && rival->done == NULL;
+    if (!is_contest(t) && is_idle) {
+        t->contest.until_ns = now_ns + PATIENCE_S * SECOND;
+        t->contest.key = draw_key(t, 0);
+        t->habit = SIM_TXN_SKEW;
+        c->place = 0;
+        begin_draft(t, &c->draft, /* reads */ 0);
+    }
+    if (t->contest.has_committed && is_idle) {
+        memset(&t->contest, 0, sizeof t->contest);
+        return true;
+    }
+    if (is_contest(t) && now_ns > t->contest.until_ns)
+        tracker_fail(t->tracker, "after all faults ended, a transaction on key %u starves",
+                     t->contest.key);
+    if (!is_contest(t) || t->contest.has_committed || c->done != NULL)
+        return t->tracker->error.code != ERR_OK;
+    t->focus = 1u << t->contest.key;
+    if (c->draft.message == NULL || c->draft.message->n_checks == 0) {
+        t->contest.commit_ns = 0;
+        begin_draft(t, &c->draft, /* reads */ 1);
+        buf_clear(&c->body);
+        read_keys(t, c);
+    } else if (t->contest.commit_ns == 0 && rival->done == NULL) {
+        t->contest.commit_ns = now_ns + RIVAL_MS * MS;
+        begin_draft(t, &rival->draft, /* reads */ 0);
+        buf_clear(&rival->body);
+        write_keys(t, rival);
+    } else if (rival->done == NULL || now_ns >= t->contest.commit_ns) {
+        buf_clear(&c->body);
+        write_keys(t, c);
+    }
+    return t->tracker->error.code != ERR_OK;
 }
 
 void sim_txn_clients_answer(struct sim_txn_clients *t, size_t item, err_t rc, struct bytes response)

@@ -52,10 +52,14 @@ enum sim_txn_habit {
     SIM_TXN_MIXED,
     SIM_TXN_GUESSES, /* checks of values without a read, beside blind writes of three keys of its own choice */
     SIM_TXN_LEASES, /* short leases, and keys that are attached to them */
+    SIM_TXN_SKEW, /* reads of some of four keys, and puts of others: each writes what a rival has read */
     SIM_TXN_HABITS
 };
 /* From now on clients write only these keys, a bit for each; 0: all. The others have time to expire. */
 void sim_txn_clients_focus(struct sim_txn_clients *t, unsigned keys, enum sim_txn_habit habit);
+/* Checks that a transaction gets its turn, although a rival writes the key that it has read before each of its commits.
+ * Call it about every 20 ms until it returns true. All faults must have ended, and reservations last their default time. */
+bool sim_txn_clients_contend(struct sim_txn_clients *t, uint64_t now_ns);
 void sim_txn_clients_answer(struct sim_txn_clients *t, size_t item, err_t rc,
                             struct bytes response);
 

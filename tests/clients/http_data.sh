@@ -143,6 +143,13 @@ done
 gets 422 "txn?$n" --json '{"writes":[{"delete":"c"}]}' -H 'Idempotency-Key: replace'
 gets 409 "txn?$n" --json '{"checks":[{"key":"c","exists":false}],"reads":[{"key":"c"}]}'
 says '"failed_check":0'
+picks '.place | tonumber > 0'
+is true
+gets 200 "txn?$n" --json '{"checks":[{"key":"c","exists":true}]}' -H 'Transaction-Place: 2'
+gets 409 "txn?$n" --json '{"checks":[{"key":"c","exists":false}]}' -H 'Transaction-Place: 2'
+picks '.place | test("[13579]$")' # a ticket
+is true
+gets 400 "txn?$n" --json '{"checks":[{"key":"c","exists":true}]}' -H 'Transaction-Place: first'
 run 0 keys_of "$n"
 is cd
 

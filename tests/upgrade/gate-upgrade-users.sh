@@ -3,7 +3,7 @@
 # and has users, a gateway, and namespaces of all modes:
 #   - The nodes get the new program one by one, and one goes back for a while. Clients see no error and no long pause.
 #   - After each step every node applies the same rights, passwords and revocations, and serves namespaces of all modes.
-#   - The gateway still serves with the released program when the upgrade is final.
+#   - The gateway still serves with the released program when the upgrade is final, also transactions that conflict.
 #   - Rows, the audit log, a join token and a backup of the released version stay good.
 #
 #   tests/upgrade/gate-upgrade-users.sh [RELEASED_PROGRAM]     default: builds release 0.7 from the project's history, once
@@ -70,6 +70,12 @@ check_modes() {
 }
 has_other_rows() { other_rows 2>/dev/null | cmp - "$gate_dir/rows"; }
 
+# After a conflict the current library sends a place, which the released program does not know.
+check_conflicts() {
+    local i
+    for i; do must luajit "$root/tests/lib/conflicting-client.lua" "$(at "$i")" orders; done
+}
+
 # The cluster of the released version.
 cluster_new "$gate_dir" 4 "$gate_config" || die 'init failed'
 must "$flotilla" cert authority "$gate_dir/tls"
@@ -89,6 +95,7 @@ must "$flotilla" user grant eve read -n default
 must "$flotilla" user password bob --file <(echo secret)
 must "$flotilla" cert revoke eve
 must "$flotilla" namespace create hashed --mode hash --buckets 4
+must "$flotilla" namespace create orders --mode txn
 must "$flotilla" namespace create loose --mode eventual
 must "$flotilla" namespace create facts --mode assertion --buckets 2
 must "$flotilla" assert keygen "$gate_dir/author"
@@ -111,6 +118,7 @@ step() {
 readarray -t order < <(shuf -i 1-4)
 step "$current" "${order[0]}" upgraded1
 step "$current" "${order[1]}" upgraded2
+check_conflicts $gateway "${order[2]}"
 step "$released" "${order[0]}" taken-back
 step "$current" "${order[2]}" upgraded3
 refused 'pgrade' "$flotilla" cluster finalize
@@ -124,6 +132,7 @@ cluster_kill $gateway
 flotilla=$released cluster_start $gateway || die 'the gateway did not start again'
 check_access
 check_modes finalized
+check_conflicts $gateway
 step "$current" $gateway upgraded6
 [ "$("$flotilla" -n facts assert query pump -o json | grep -c '"stamp"')" -eq 40 ] || die 'assertions are missing'
 

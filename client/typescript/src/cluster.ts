@@ -34,6 +34,8 @@ export interface Request<R extends Reply> {
   method: number;
   response: Decoder<R>;
   /** Called for each attempt, with the cached region of `key`. */
+  /** Of a transaction's last conflict. */
+  place?: bigint | undefined;
   encode(writer: BinaryWriter, context: Context, region: Region | undefined): BinaryWriter;
   /** The request goes to the leader of `key` in this namespace. */
   namespace?: Namespace;
@@ -94,6 +96,7 @@ class Operation<R extends Reply> implements Attempt {
       answered: write?.sender?.oldest?.seq ?? 0n,
       continuesBatch: false,
       bypassesIndexes: false,
+      place: this.request.place ?? 0n,
     };
     try {
       return this.request.encode(this.writer, context, this.region).finish();

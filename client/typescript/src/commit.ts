@@ -56,10 +56,10 @@ export function commit(
   checks: TxnCheck[],
   writes: TxnWrite[],
   limits: Limits,
-  isUrgent = false,
+  { isUrgent = false, place = 0n } = {},
 ): Promise<Result<TxnResponse>> {
   let key = (writes[0] ?? checks[0])?.key ?? EMPTY;
   for (const write of writes) if (Buffer.compare(write.key, key) < 0) key = write.key;
   const write = writes.length > 0 ? keyspace.newWrite() : undefined;
-  return keyspace.send(TXN, { key, checks, writes }, limits, { write, isUrgent, accepts: [Code.CONFLICT] });
+  return keyspace.send(TXN, { key, checks, writes }, limits, { write, isUrgent, place, accepts: [Code.CONFLICT] });
 }

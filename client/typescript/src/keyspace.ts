@@ -42,7 +42,7 @@ export class Keyspace {
     { method, request, response }: Rpc<M, R>,
     fields: Omit<M, 'context' | 'namespaceId'>,
     limits: Limits,
-    { write, key, isUrgent, accepts }: Partial<Request<R>> = {},
+    { write, key, isUrgent, accepts, place }: Partial<Request<R>> = {},
   ): Promise<Result<R>> {
     const { cluster, namespace } = this;
     const message = fields as M;
@@ -52,6 +52,6 @@ export class Keyspace {
       return request.encode(message, writer);
     };
     key ??= message.key;
-    return cluster.send({ method, response, encode, namespace, key, write, isUrgent, accepts }, limits);
+    return cluster.send({ method, response, encode, namespace, key, write, isUrgent, accepts, place }, limits);
   }
 }

@@ -128,7 +128,8 @@ class HeldLease implements Lease {
 
   async #change(fields: Partial<TxnWrite>, limits: Limits): Promise<void> {
     const write = TxnWrite.create({ ...fields, key: this.key });
-    const { status } = await commit(this.keyspace, [versionCheck(this.key, this.token)], [write], limits, true);
+    const check = versionCheck(this.key, this.token);
+    const { status } = await commit(this.keyspace, [check], [write], limits, { isUrgent: true });
     if (status.code === Code.CONFLICT)
       throw new FlotillaError('LEASE_EXPIRED', 'the lease has ended: its key has expired, or was deleted or replaced');
   }

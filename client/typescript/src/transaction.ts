@@ -71,6 +71,13 @@ export function read(keyspace: Keyspace, key: Buffer, limits: Limits) {
   return keyspace.send(READ, TxnReadRequest.create({ key }), limits);
 }
 
+/** What the last conflict has told a transaction about its place among its rivals. */
+interface Line {
+  place: bigint;
+  /** Other writers wait for the next attempt, until it makes a request to commit. */
+  hasTurn: boolean;
+}
+
 class Attempt implements Transaction {
   readonly #reads: TxnCheck[] = [];
   readonly #conditions: TxnCheck[] = [];
@@ -82,6 +89,7 @@ class Attempt implements Transaction {
   constructor(
     private readonly keyspace: Keyspace,
     private readonly limits: Limits,
+    private readonly line: Line,
   ) {}
 
   get(key: Bytes): Promise<Buffer | undefined> {
@@ -201,8 +209,10 @@ class Attempt implements Transaction {
   async #commit(conditions: TxnCheck[], writes: TxnWrite[], trustedReads: number): Promise<boolean> {
     this.#hasEnded = true;
     const reads = this.#reads.length;
-    if (conditions.length + writes.length === 0 && reads <= trustedReads) return true;
-    const { status, failedCheck } = await commit(this.keyspace, [...this.#reads, ...conditions], writes, this.limits);
+    if (conditions.length + writes.length === 0 && reads <= (this.line.hasTurn ? 0 : trustedReads)) return true;
+    const checks = [...this.#reads, ...conditions];
+    const { status, failedCheck, place, hasTurn } = await commit(this.keyspace, checks, writes, this.limits, this.line);
+    Object.assign(this.line, { place, hasTurn });
     if (status.code === Code.OK || failedCheck < reads) return status.code === Code.OK;
     const key = conditions[failedCheck - reads]?.key.toString() ?? '';
     throw new ConflictError(`the transaction's condition on the key "${key}" is false; nothing was written`);
@@ -227,10 +237,11 @@ export async function transaction<T>(
   body: (tx: Transaction) => T | Promise<T>,
   limits: Limits,
 ): Promise<T> {
+  const line: Line = { place: 0n, hasTurn: false };
   for (let attempts = 1; ; attempts++) {
-    const outcome = await new Attempt(keyspace, limits).run(body);
+    const outcome = await new Attempt(keyspace, limits, line).run(body);
     if (outcome) return outcome.result;
-    const pause = backoff(attempts, 0.5, 64);
+    const pause = line.hasTurn ? 0 : backoff(attempts, 0.5, 64);
     if (now() + 2 * pause >= limits.deadline) {
       const why = `other clients have changed the transaction's keys in each of ${attempts} attempts`;
       throw new FlotillaError('ABORTED', `${why}; nothing was written: read fewer keys, or raise the timeout`);

@@ -272,7 +272,8 @@ static bool may_use(const struct node *n, const struct pd_user *user, enum node_
     case NEEDS_WRITE_KEY:
         return pd_user_may_use_key(user, t->ns, t->key, need == NEEDS_WRITE_KEY);
     case NEEDS_READ_RANGE:
-        return pd_user_may_read_range(user, t->ns, t->key, t->has_end ? &t->end : NULL);
+        return pd_user_may_use_range(user, t->ns, t->key, t->has_end ? &t->end : NULL,
+                                     /* write */ false);
     case NEEDS_READ_ALL:
     case NEEDS_WRITE_ALL:
         return pd_user_may_use_all(user, t->ns, need == NEEDS_WRITE_ALL);
@@ -662,6 +663,14 @@ bool node_access_may_read(const struct node *n, const struct pd_user *user, uint
                           struct bytes key)
 {
     return may_use(n, user, NEEDS_READ_KEY, &(struct target){ .ns = ns, .key = key });
+}
+
+bool node_access_may_write(const struct node *n, const struct pd_user *user, uint32_t ns,
+                           struct bytes key, bool is_key, struct bytes end)
+{
+    return may_use(n, user, NEEDS_WRITE_KEY, &(struct target){ .ns = ns, .key = key }) &&
+           (is_key ||
+            pd_user_may_use_range(user, ns, key, end.data != NULL ? &end : NULL, /* write */ true));
 }
 
 err_t node_access_check_first_users(const struct node *n, const struct value *arguments,

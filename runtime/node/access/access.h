@@ -64,6 +64,9 @@ struct node_sender node_access_sender(const struct value *arguments);
 const struct pd_user *node_access_user_of(const struct node *n, const struct value *arguments);
 bool node_access_may_read(const struct node *n, const struct pd_user *user, uint32_t ns,
                           struct bytes key);
+/* Without `is_key`, for all keys from `key` to `end`; data NULL: to the end of the namespace. */
+bool node_access_may_write(const struct node *n, const struct pd_user *user, uint32_t ns,
+                           struct bytes key, bool is_key, struct bytes end);
 /* Sends a request in the name of the sender of a command, as node_calls_ask() does. `command` NULL: in the name of
  * this node. The NET_CALL of a command is done exactly once, by node_send_call(). */
 void node_access_ask(struct node *n, const struct node_cluster_request *command, uint16_t method,

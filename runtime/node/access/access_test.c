@@ -35,6 +35,7 @@ static const struct {
     { NET_SNAPSHOT, "NSGawrpoyub" },
     { NET_HISTORY, "NSGawrp" },
     { NET_TXN_STAMP, "NSGa" },
+    { NET_TXN_RESERVE, "NSGa" },
     { NET_DOWNLOAD, "NSGa" },
     { NET_PUBSUB, "NSGa" },
     { NET_LED_REGIONS, "NSGa" },

@@ -285,8 +285,10 @@ static void answer_error(struct answer *a, const struct net_status *status)
     err_set(&a->error, status->code, "%.*s", (int)why.len, (const char *)why.data);
     const PbTxnResponse *r =
         status->code == ERR_CONFLICT && a->request->op == DATA_TXN ? DECODE(TxnResponse, a) : NULL;
-    if (r != NULL)
+    if (r != NULL) {
         value_set_number(a->json, "failed_check", r->failed_check);
+        set_u64(a->json, "place", r->place);
+    }
     if (status->code == ERR_CALL_REFUSED)
         set_results(a, "reason", /* is_one */ true);
     if (status->code == ERR_CALL_FAILED)

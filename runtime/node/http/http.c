@@ -15,6 +15,7 @@
 #include "base/container.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "base/units.h"
 #include "parts.h"
 #include "verbs.h"
 
@@ -420,6 +421,11 @@ static enum MHD_Result handle_data(struct http_call *call)
     struct err e;
     err_t rc = http_make_data_request(call, key_of(call),
                                       http_header(call->connection, "Idempotency-Key"), &e);
+    const char *place = http_header(call->connection, "Transaction-Place");
+    if (rc == ERR_OK && place != NULL && !units_decimal(BYTES(place), &call->steps.place))
+        rc = err_set(
+            &e, ERR_INVALID_ARGUMENT,
+            "the Transaction-Place is not a number: give the \"place\" of the last conflict");
     if (rc != ERR_OK)
         return refuse(call->connection, http_data_status(rc), err_name(rc), e.msg);
     return http_call_ask(call) ? MHD_YES : answer_refusal(call);

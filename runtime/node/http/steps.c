@@ -741,11 +741,14 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
         return HTTP_STEP_NEXT;
     }
     if (waits || (may_succeed && now->may_retry)) {
-        if (has_stale_reads)
+        bool has_turn = has_stale_reads && pb_last(response, PB_TXN_RESPONSE_HAS_TURN).value != 0;
+        if (has_stale_reads) {
+            s->place = pb_last(response, PB_TXN_RESPONSE_PLACE).value;
             begin_attempt(s, now);
-        else if (net_once_needs_number(&s->once))
+        } else if (net_once_needs_number(&s->once)) {
             prepare_send(s, now);
-        return waits ? HTTP_STEP_ROUND : HTTP_STEP_RETRY;
+        }
+        return waits ? HTTP_STEP_ROUND : has_turn ? HTTP_STEP_NEXT : HTTP_STEP_RETRY;
     }
     if (rc == ERR_SESSION_EXPIRED && s->record.is_shared && s->expired != s->once.seq) {
         s->expired = s->once.seq;
@@ -768,6 +771,14 @@ static enum http_step answer_for_request(struct http_steps *s, const struct http
 }
 
 /* ---- All steps ---- */
+
+static void put_context_with_place(struct buf *out, struct bytes context, uint64_t place)
+{
+    pb_append_head(out, PB_KEY_REQUEST_CONTEXT,
+                   context.len + pb_fixed64_size(PB_CONTEXT_PLACE, place));
+    must_append(out, context);
+    pb_append_fixed64(out, PB_CONTEXT_PLACE, place);
+}
 
 enum net_method http_steps_message(const struct http_steps *s, const struct http_moment *now,
                                    struct buf *out)
@@ -808,7 +819,11 @@ enum net_method http_steps_message(const struct http_steps *s, const struct http
     net_once_put_context(&s->once, net_once_answered(&s->hold, &s->once), &at);
     if (d->op == DATA_CALL)
         net_once_put_call(&s->once, wait_ms, &at);
-    must_append(out, bytes_from(fields, (size_t)(at - fields)));
+    struct bytes numbered = bytes_from(fields, (size_t)(at - fields));
+    if (d->op == DATA_TXN && s->place != 0)
+        put_context_with_place(out, pb_last(numbered, PB_KEY_REQUEST_CONTEXT).bytes, s->place);
+    else
+        must_append(out, numbered);
     must_append(out, s->request);
     must_append(out, buf_bytes(&s->extra));
     if (d->op == DATA_WATCH) { /* of two fields with one number, the last counts */

@@ -87,6 +87,7 @@ struct http_steps {
     struct buf extra;     /* further fields of `request`: checks of the reads, deletes, the home */
     struct buf response;  /* for http_data_answer(), after HTTP_STEP_DONE */
     uint64_t mark;        /* of a watch */
+    uint64_t place;       /* of a transaction's last conflict; its client may have given it */
     struct net_once once; /* of SEND; a shared number is in doubt */
     struct net_once_hold hold; /* from the oldest of its own numbers that the record may have */
     uint64_t expired;          /* the last number that was refused as expired */

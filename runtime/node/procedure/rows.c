@@ -50,12 +50,11 @@ void procedure_rows_open(struct procedure_rows *rows, struct node_txn *t, uint32
     txn_release_expired(t);
     list_for_each(node, &t->reservations) {
         const struct txn_reservation *r = container_of(node, struct txn_reservation, link);
-        if (r->ns != ns)
+        if (r->by.ns != ns)
             continue;
         struct txn_reservation *copy = must_have(arena_alloc(&rows->memory, sizeof *copy));
-        *copy = (struct txn_reservation){ .ns = ns,
-                                          .since = r->since,
-                                          .span = copy_span(&rows->memory, &r->span) };
+        *copy = *r;
+        copy->span = copy_span(&rows->memory, &r->span);
         list_init(&copy->link);
         list_push_back(&rows->reservations, &copy->link);
     }

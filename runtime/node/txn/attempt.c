@@ -1,8 +1,11 @@
 /* One attempt at a transaction that has ranges, or keys in several regions.
  *
- *   pin --> lock --> validate keys --> validate ranges --> decide --> the response, and finish.h
- *    '--------'------------'------------------'-- a check has failed: release, and decide on that result
- *                                                 another attempt's lock, or a lost response: release, and try again
+ *   probe --> pin --> lock --> validate keys --> validate ranges --> decide --> the response, and finish.h
+ *     '--------'--------'------------'-- a check has failed: release, and decide on that result
+ *                                        another attempt's lock, or a lost response: release, and try again
+ *
+ * The probe tests all checks while the attempt has no locks, so that one which is bound to fail takes none. It proves
+ * nothing, and is left out unless the keys seem contended.
  *
  * The transaction takes effect at the moment when it has all its locks. So a check of a key that it does not write must
  * hold from before that moment until after it. A version or a read stamp that holds afterwards has held before. But
@@ -16,7 +19,7 @@
  * expire. Its steps go in parts, which may take longer than a lock lasts. So the primary is locked first, and its
  * deadline is extended until the decision.
  *
- * Single keys are tested by a TXN_COMMIT without writes: one log entry for all keys of a region. A call's step
+ * Single keys are tested by a TXN_COMMIT without writes: one log entry for all keys of a region. The step
  * needs none if its region need not log a stamp: reads then prove as much as they do for a range (precheck.h). */
 #include "commit.h"
 
@@ -33,13 +36,15 @@
 #include "finish.h"
 #include "range.h"
 #include "reply.h"
+#include "reserve.h"
 
 enum { PINNED_INDEX = TXN_CHECKS_MAX + TXN_WRITES_MAX }; /* of the ops that replace pinned checks */
+enum { CONTENDED_MS = 1000 }; /* after a conflict, for which a node expects more */
 
 struct attempt {
     struct txn_commit *commit; /* may be freed before the attempt */
     struct env *env;
-    enum { PINNING, LOCKING_PRIMARY, LOCKING, VALIDATING, DECIDING } stage;
+    enum { PROBING, PINNING, LOCKING_PRIMARY, LOCKING, VALIDATING, DECIDING } stage;
     struct txn_lock lock;                 /* `commit` stays 0 until that is decided */
     struct txn_op_list written;           /* the writes, and the checks of their keys */
     struct txn_op_list pinned, unwritten; /* checks of other keys */
@@ -64,7 +69,7 @@ struct attempt {
     struct txn_result decision;
     struct buf recorded; /* its `value` */
     struct txn_send send;
-    struct txn_op room[]; /* of the three lists, unless a call has brought them */
+    struct txn_op room[]; /* of the three lists and of the probe, unless a call has brought them */
 };
 
 struct range_check {
@@ -133,6 +138,8 @@ static void abandon(struct attempt *a, err_t rc, const char *why)
 /* Of several failures, the client learns of the first check. */
 static void note_failure(struct attempt *a, err_t rc, uint64_t index)
 {
+    if (rc == ERR_CONFLICT)
+        a->commit->txn->contended_until = env_now(a->env) + CONTENDED_MS * MS;
     if (a->failure == ERR_OK ||
         (rc == ERR_CONFLICT && (a->failure != rc || index < a->failed_index))) {
         a->failure = rc;
@@ -168,10 +175,12 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
         .count = list.count,
         .above = c->newest,
         .since = c->since,
+        .place = c->place,
         .deadline = a->deadline,
         .origin = c->call.request,
         .in_parts = c->procedure != NULL,
         .shrinks = c->procedure != NULL && c->procedure->shrinks,
+        .renews = c->request.write_class == WRITE_RENEWS,
         .applied = note_result,
         .done = done
     };
@@ -302,6 +311,7 @@ static bool step_has_passed(struct txn_send *s, err_t rc)
 /* ---- Validating --------------------------------------------------------------------------- */
 
 static void validate_ranges(struct attempt *a);
+static void pin(struct attempt *a);
 
 static void range_validated(struct txn_range *r, err_t rc)
 {
@@ -359,7 +369,7 @@ static void validate_ranges(struct attempt *a)
             validate_range(a, a->range_index);
     a->starts_ranges = false;
     if (a->ranges_running == 0 && has_passed(a, a->range_error.code, a->range_error.msg))
-        decide(a);
+        (a->stage == PROBING ? pin : decide)(a);
 }
 
 void txn_call_checked(struct txn_call *call, bool holds)
@@ -391,7 +401,7 @@ static void validate_keys(struct attempt *a)
 {
     const struct txn_commit *c = a->commit;
     /* Further parts go through the log, so that a leader's loop serves others between them. */
-    bool may_read = is_of_call(a) && a->checked == NULL && a->committed == 0 && a->reach == 0;
+    bool may_read = a->checked == NULL && a->committed == 0 && a->reach == 0;
     if (c->procedure != NULL && c->procedure->draft != NULL)
         txn_draft_next_checks(c->procedure->draft, &a->checked, c->txn->limits->part.ops,
                               &a->unwritten);
@@ -401,7 +411,10 @@ static void validate_keys(struct attempt *a)
     }
     struct txn_send *s = step(a, TXN_COMMIT, a->unwritten, keys_validated);
     s->step.number = a->committed;
-    s->above = may_read ? 0 : s->above;
+    if (a->keys.len > 0)
+        s->step.lock = (struct txn_lock){ a->lock.attempt, .deadline = a->lock.deadline };
+    s->by_reads = may_read;
+    s->above = may_read && is_of_call(a) ? 0 : s->above;
     a->unwritten.count = 0;
     txn_send(c->txn, s);
 }
@@ -610,25 +623,67 @@ static void divide_ops(struct attempt *a, const struct txn_request *r)
     }
 }
 
+/* The locks' time begins here. */
+static void pin(struct attempt *a)
+{
+    struct txn_commit *c = a->commit;
+    uint64_t now = region_hlc_certain(c->txn->node->regions);
+    enter(a, PINNING);
+    c->newest = now > c->newest ? now : c->newest;
+    a->lock.deadline = c->newest + hlc_pack(c->txn->limits->lock_ms, 0);
+    a->range_index = 0;
+    struct txn_send *s = step(a, TXN_COMMIT, a->pinned, pinned);
+    s->applied = is_of_call(a) ? note_result : note_pinned;
+    txn_send(c->txn, s);
+}
+
+static void keys_probed(struct txn_send *s, err_t rc)
+{
+    if (step_has_passed(s, rc))
+        validate_ranges(attempt_of(s));
+}
+
+static void probe(struct attempt *a)
+{
+    const struct txn_request *r = &a->commit->request;
+    struct txn_op_list checks = { a->unwritten.ops + r->count, .count = 0 };
+    for (const struct txn_op *op = r->ops; op < r->ops + r->count; op++)
+        if (op->write == 0)
+            checks.ops[checks.count++] = *op;
+    struct txn_send *s = step(a, TXN_COMMIT, checks, keys_probed);
+    s->by_reads = true;
+    txn_send(a->commit->txn, s);
+}
+
+/* LOCK tests the checks of the written keys itself. So without others, only the transaction's own failure counts. One
+ * that has its turn has no rivals. */
+static bool needs_probe(const struct attempt *a)
+{
+    const struct txn_commit *c = a->commit;
+    const PbTxnRequest *q = c->request.message;
+    bool checks_others = a->written.count < c->request.count || c->request.has_ranges;
+    return !is_of_call(a) && q->n_writes > 0 && q->n_checks > 0 &&
+           (c->place != 0 || c->pause.count > 0 ||
+            (checks_others && env_now(a->env) < c->txn->contended_until)) &&
+           !txn_has_reserved(c->txn, q->namespace_id, c->place);
+}
+
 void txn_attempt(struct txn_commit *c)
 {
     const struct node *n = c->txn->node;
     const struct txn_call *call = c->procedure;
     struct attempt *a =
-        must_calloc(1, sizeof *a + (call == NULL ? 3 * sizeof *a->room * c->request.count : 0));
-    uint64_t now = region_hlc_certain(n->regions);
+        must_calloc(1, sizeof *a + (call == NULL ? 4 * sizeof *a->room * c->request.count : 0));
     uint64_t latest = env_now(n->env) + c->txn->limits->step_ms * MS;
     c->txn->stats.attempts++;
-    c->newest = now > c->newest ? now : c->newest;
     a->commit = c;
     a->env = n->env;
     a->extension.fire = extend;
     a->keeps_history = node_txn_history_s(c->txn, c->request.message->namespace_id) != 0;
     a->deadline =
         c->call.request->deadline < latest || call != NULL ? c->call.request->deadline : latest;
-    a->lock = (struct txn_lock){ .attempt = env_random_u64(n->env) | 1,
-                                 .deadline = c->newest + hlc_pack(c->txn->limits->lock_ms, 0),
-                                 .primary = c->request.primary };
+    a->lock =
+        (struct txn_lock){ .attempt = env_random_u64(n->env) | 1, .primary = c->request.primary };
     if (call != NULL) {
         a->pinned = call->ops.ended;
         a->written = call->ops.written;
@@ -636,7 +691,5 @@ void txn_attempt(struct txn_commit *c)
     } else {
         divide_ops(a, &c->request);
     }
-    struct txn_send *s = step(a, TXN_COMMIT, a->pinned, pinned);
-    s->applied = call != NULL ? note_result : note_pinned;
-    txn_send(c->txn, s);
+    (needs_probe(a) ? probe : pin)(a);
 }

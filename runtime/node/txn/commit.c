@@ -7,6 +7,7 @@
 #include "base/container.h"
 #include "base/keys.h"
 #include "base/must.h"
+#include "line.h"
 #include "queues.h"
 #include "read.h"
 #include "region/hold.h"
@@ -68,12 +69,14 @@ void txn_commit_answer(struct txn_commit *c, const struct txn_result *result)
     if (rc == ERR_CONFLICT && number >= txn_lease_index(c->request.message))
         rc = ERR_LEASE_EXPIRED;
     PbTxnResponse *m = PB(TxnResponse, .status = PB_STATUS(rc, BYTES(text_of(rc))), .hlc = hlc);
-    if (rc == ERR_CONFLICT)
+    if (rc == ERR_CONFLICT) {
         m->failed_check = (uint32_t)number;
-    else if (rc == ERR_OK && c->request.has_add)
+        m->place = c->place != 0 ? c->place : txn_place_of(c->since);
+    } else if (rc == ERR_OK && c->request.has_add) {
         m->sum = (int64_t)number;
-    else if (rc == ERR_OK && c->request.message->n_writes > 0)
+    } else if (rc == ERR_OK && c->request.message->n_writes > 0) {
         m->version = number;
+    }
     if (rc == ERR_OK && c->request.message->n_writes > 0)
         txn_note_client_write(c->txn, c->since);
     node_answer(&c->call, rc, &m->base);
@@ -213,7 +216,8 @@ static void propose(struct txn_commit *c, const struct region_info *region)
     /* also if this store does not lead: the write may wait for an election that it wins */
     if (rc == ERR_OK)
         rc = txn_check_leases(c->txn, &c->command, &w->error);
-    c->pause.awaits_release = rc == ERR_OK && txn_is_reserved(c->txn, &c->command, c->since);
+    c->pause.awaits_release =
+        rc == ERR_OK && txn_is_reserved(c->txn, &c->command, c->since, c->place);
     if (c->pause.awaits_release)
         txn_commit_retry(c);
     else if (rc == ERR_OK)
@@ -262,7 +266,8 @@ static bool admit(struct txn_commit *c)
     uint32_t ns = c->request.message->namespace_id;
     assert(c->is_charged && !c->is_admitted);
     c->ahead = pool_held(&t->admitted, ns);
-    c->is_admitted = !forecast_is_late(&t->forecast, ns, c->ahead, c->call.request->deadline,
+    c->is_admitted = c->request.write_class == WRITE_RENEWS ||
+                     !forecast_is_late(&t->forecast, ns, c->ahead, c->call.request->deadline,
                                        env_now(t->node->env));
     pool_add(&t->admitted, ns, c->is_admitted);
     tally_add(region_tally(t->node->regions), ns, TALLY_REFUSALS, !c->is_admitted);
@@ -341,6 +346,8 @@ void txn_handle_commit(void *self, const struct node_call *call)
                                   from_pb(r->message->writes[i]->key), call->request->body, &e);
     if (rc == ERR_OK) {
         c->newest = r->message->context->hlc;
+        c->place = r->message->context->place;
+        txn_line_attend(c->txn, &c->call, c->place);
         if (r->has_ttl)
             extend_ttls(c);
         try_once(&c->pause);

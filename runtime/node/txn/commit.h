@@ -44,6 +44,7 @@ struct txn_commit {
     struct node_call call;      /* of a procedure: only `request` and `effect` */
     struct txn_call *procedure; /* NULL: it is a client's transaction */
     uint64_t since;             /* the stamp at which it began, for reserve.h */
+    uint64_t place;             /* that its client has sent (line.h); 0: none */
     struct txn_request request;
     uint32_t retention_s;
     uint64_t newest;       /* the greatest stamp of the client, and of all steps so far */

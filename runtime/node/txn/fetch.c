@@ -92,8 +92,11 @@ static void reserve(struct txn_pause *pause)
     struct served *s = container_of(pause, struct served, pause);
     const struct storage_scan *args = &s->read.args;
     struct txn_span span = { args->start, args->end, .is_key = s->read.one_key };
+    struct txn_reserver by = { args->ns, .since = s->request->since };
     struct err e;
-    if (txn_reserve(s->txn, args->ns, &span, s->request->since))
+    txn_release_expired(s->txn);
+    txn_reserve(s->txn, by, &span);
+    if (txn_is_first(s->txn, by, &span))
         tick_and_read(s);
     else if (txn_pause(s->txn, pause, s->read.deadline, &e) != ERR_OK)
         served_end(s, e.code, e.msg);
@@ -132,7 +135,8 @@ void txn_handle_fetch(void *self, const struct node_call *call)
         .done = rows_read
     };
     if (q->release || q->renew) {
-        (q->release ? txn_release : txn_renew)(s->txn, q->since);
+        (q->release ? txn_release : txn_renew)(
+            s->txn, (struct txn_reserver){ q->namespace_id, .since = q->since });
         begin_reply(s);
         served_end(s, ERR_OK, NULL);
     } else if (q->since != 0) {

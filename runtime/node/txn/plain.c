@@ -43,7 +43,7 @@ static void propose(struct txn_pause *pause)
     struct region_write *w = &p->region;
     pause->awaits_release = false;
     for (uint32_t i = 0; i < w->count && !pause->awaits_release; i++)
-        pause->awaits_release = txn_is_reserved(p->txn, &w->commands[i], p->since);
+        pause->awaits_release = txn_is_reserved(p->txn, &w->commands[i], p->since, /* place */ 0);
     if (!pause->awaits_release)
         region_propose(p->txn->node->regions, w);
     else if (txn_pause(p->txn, pause, w->deadline, &w->error) != ERR_OK)

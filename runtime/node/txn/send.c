@@ -78,15 +78,17 @@ enum write_class txn_ops_class(const struct txn_op *ops, uint32_t count)
     return writes == 0 ? WRITE_CHECKS : deletes == writes ? WRITE_SHRINKS : WRITE_KEEPS_SIZE;
 }
 
-/* Only the sender knows whether the transaction grows the data: the step may have a small part of it. */
-static enum write_class class_of_step(const struct command *command, bool may_grow)
+/* Only the sender knows what the transaction does: the step may have a small part of it. */
+static enum write_class class_of_step(const struct command *command, const PbTxnStepRequest *q)
 {
     struct txn_step step;
     bool is_valid = txn_step_decode(command->value, &step);
     assert(is_valid);
     if (txn_step_ends_locks(step.kind))
         return WRITE_ENDS_LOCKS;
-    return may_grow ? WRITE_GROWS : step.kind == TXN_LOCK ? WRITE_SHRINKS : WRITE_UPKEEP;
+    if (q->renews)
+        return WRITE_RENEWS;
+    return !q->when_full ? WRITE_GROWS : step.kind == TXN_LOCK ? WRITE_SHRINKS : WRITE_UPKEEP;
 }
 
 static bool grows(const struct txn_send *s)
@@ -157,6 +159,16 @@ static void rechecked(struct txn_recheck *c, err_t rc, uint32_t index)
     answer(p, &(struct txn_result){ rc, index, .hlc = p->write.hlc });
 }
 
+/* Apply has refused checks because of a lock. That entry has raised the region's stamp, so reads can do the rest. */
+static void waited(struct txn_precheck *c, const struct txn_result *r)
+{
+    struct proposed *p = container_of(c, struct proposed, precheck);
+    if (r != NULL)
+        answer(p, r);
+    else
+        txn_recheck(p->txn, &p->recheck);
+}
+
 static void proposed_ended(struct region_write *w)
 {
     struct proposed *p = container_of(w, struct proposed, write);
@@ -170,7 +182,11 @@ static void proposed_ended(struct region_write *w)
                                            .keeps_overdue = step.version != 0,
                                            .deadline = w->deadline,
                                            .done = rechecked };
-        txn_recheck(p->txn, &p->recheck);
+        p->precheck = (struct txn_precheck){ &p->command, w->deadline, .done = waited };
+        if (step.lock.attempt != 0)
+            txn_precheck(p->txn, &p->precheck);
+        else
+            txn_recheck(p->txn, &p->recheck);
     } else if (r != NULL && r->no_room && !r->committed) {
         refuse(p, ERR_SERVER_IS_BUSY, "too many large replies are being repeated: try again soon",
                TXN_BACKOFF_MS);
@@ -184,11 +200,11 @@ static void proposed_ended(struct region_write *w)
     }
 }
 
-static void prechecked(struct txn_precheck *c, bool has_passed)
+static void prechecked(struct txn_precheck *c, const struct txn_result *r)
 {
     struct proposed *p = container_of(c, struct proposed, precheck);
-    if (has_passed)
-        answer(p, &(struct txn_result){ .rc = ERR_OK, .hlc = c->hlc });
+    if (r != NULL)
+        answer(p, r);
     else
         region_propose(p->txn->node->regions, &p->write);
 }
@@ -216,27 +232,29 @@ static struct proposed *proposed_new(struct node_txn *t, uint64_t deadline, stru
     return p;
 }
 
-/* Runs p->command, or ends with p->write.rc. `hlc` and `since` are those of a TxnStepRequest. */
-static void propose(struct proposed *p, uint64_t hlc, uint64_t since, bool may_grow)
+/* Runs p->command, or ends with p->write.rc. `q` has the other fields of its request. */
+static void propose(struct proposed *p, const PbTxnStepRequest *q)
 {
     struct node_txn *t = p->txn;
     struct region_write *w = &p->write;
-    uint64_t above = w->rc == ERR_OK ? stamp_to_exceed(hlc, &p->command) : 0;
+    uint64_t above = w->rc == ERR_OK ? stamp_to_exceed(q->hlc, &p->command) : 0;
     if (w->rc == ERR_OK)
-        w->write_class = class_of_step(&p->command, may_grow);
+        w->write_class = class_of_step(&p->command, q);
     /* a stamp of another store is too far ahead for a moment at most */
     if (above != 0 && region_hlc_observe(t->node->regions, above, &w->error) != ERR_OK)
         w->rc = ERR_UNAVAILABLE;
     if (w->rc == ERR_OK)
         w->rc = txn_check_leases(t, &p->command, &w->error);
-    if (w->rc == ERR_OK &&
-        (txn_overtakes_waiter(t, &p->command) || txn_is_reserved(t, &p->command, since)))
+    if (w->rc == ERR_OK && (txn_overtakes_waiter(t, &p->command) ||
+                            txn_is_reserved(t, &p->command, q->since, q->place)))
         w->rc = ERR_KEY_LOCKED;
     p->precheck = (struct txn_precheck){ &p->command, w->deadline, .done = prechecked };
     if (w->rc != ERR_OK)
         proposed_ended(w);
-    else if (hlc == 0 && above != 0) /* the checks of a call */
+    else if (q->by_reads || (q->hlc == 0 && above != 0))
         txn_precheck(t, &p->precheck);
+    else if (txn_must_yield(t, &p->command))
+        answer(p, &(struct txn_result){ .rc = ERR_KEY_LOCKED });
     else
         region_propose(t->node->regions, w);
 }
@@ -254,7 +272,7 @@ void txn_handle_step(void *self, const struct node_call *call)
     }
     p->body = from_pb(q->command);
     w->rc = command_decode(COMMAND_TXN, p->body, &p->command, &w->error);
-    propose(p, q->hlc, q->since, /* may_grow */ !q->when_full);
+    propose(p, q);
 }
 
 /* ---- The sender --------------------------------------------------------------------------- */
@@ -310,6 +328,13 @@ static err_t make_command(const struct fan_out_part *part, struct command *ret, 
     return rc;
 }
 
+/* Returns the request without its command. */
+static PbTxnStepRequest request_of(const struct txn_send *s)
+{
+    return *PB(TxnStepRequest, .hlc = s->above, .since = s->since, .when_full = !grows(s),
+               .by_reads = s->by_reads, .place = s->place, .renews = s->renews);
+}
+
 static void run_here(struct fan_out_part *part)
 {
     const struct txn_send *s = container_of(part->owner, struct txn_send, fan);
@@ -321,7 +346,8 @@ static void run_here(struct fan_out_part *part)
     if (make_command(part, &p->command, &p->own_body, &p->write.error) != ERR_OK)
         p->write.rc = ERR_INVALID_ARGUMENT; /* as from another store */
     p->body = buf_bytes(&p->own_body);
-    propose(p, s->above, s->since, grows(s));
+    const PbTxnStepRequest q = request_of(s);
+    propose(p, &q);
 }
 
 static void encode_request(const struct fan_out_part *part, struct buf *request)
@@ -329,10 +355,12 @@ static void encode_request(const struct fan_out_part *part, struct buf *request)
     const struct txn_send *s = container_of(part->owner, struct txn_send, fan);
     struct command command;
     struct buf body = { 0 };
+    PbTxnStepRequest q = request_of(s);
     /* after an error the request stays empty, and the leader refuses it */
-    if (make_command(part, &command, &body, NULL) == ERR_OK)
-        PB_ENCODE(request, PB(TxnStepRequest, .command = to_pb(buf_bytes(&body)), .hlc = s->above,
-                              .since = s->since, .when_full = !grows(s)));
+    if (make_command(part, &command, &body, NULL) == ERR_OK) {
+        q.command = to_pb(buf_bytes(&body));
+        PB_ENCODE(request, &q);
+    }
     buf_free(&body);
 }
 

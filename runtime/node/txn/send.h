@@ -27,12 +27,14 @@ struct txn_send {
     uint32_t count;                    /* may be 0 */
     uint64_t client_id, seq, answered; /* of an exactly-once write */
     uint64_t above;                    /* the log entries get greater stamps; 0: see precheck.h */
-    uint64_t since;                    /* for reserve.h */
+    uint64_t since, place;             /* for reserve.h */
     uint64_t deadline;                 /* 0, or later than `step_ms` from now: that limit */
     const struct net_request *origin;  /* for txn_fan_out() */
+    bool by_reads; /* the leader first tries to test the checks by reads (precheck.h) */
     /* The ops go in parts, one after the other. `ops`, `count` and the time limit are then those of the present one. */
     bool in_parts;
     bool shrinks; /* its transaction does, so a full disk accepts any op */
+    bool renews;  /* its transaction has the class WRITE_RENEWS */
     /* A region has applied the ops part->items. Returns false if the other ops are no longer needed. May be NULL. */
     bool (*applied)(struct txn_send *s, const struct fan_out_part *part,
                     const struct txn_result *r);

@@ -12,6 +12,7 @@
 #include "cluster/standby.h"
 #include "sending/fan_out.h"
 #include "fields/kvrpc.h"
+#include "line.h"
 #include "queues.h"
 #include "request.h"
 #include "reserve.h"
@@ -196,6 +197,8 @@ static const struct node_method methods[] = {
                 REPEAT_SAFE, AUDIT_NEVER, .returns_page = true),
     NODE_METHOD(NET_TXN_STAMP, "TxnStamp", txn_handle_stamp, NEEDS_NODE, GATEWAY_ALLOWED,
                 REPEAT_SAFE, AUDIT_NEVER, .fans_out = true),
+    NODE_METHOD(NET_TXN_RESERVE, "TxnReserve", txn_handle_reserve, NEEDS_NODE, GATEWAY_ALLOWED,
+                REPEAT_SAFE, AUDIT_NEVER, .fans_out = true),
     NODE_METHOD(NET_TXN_STEP, "TxnStep", txn_handle_step, NEEDS_NODE, GATEWAY_REFUSED,
                 REPEAT_UNSAFE, AUDIT_NEVER, .fans_out = true),
     NODE_METHOD(NET_TXN_RANGE, "TxnRange", txn_handle_range, NEEDS_NODE, GATEWAY_REFUSED,
@@ -243,6 +246,7 @@ void node_txn_free(struct node_txn *t)
     txn_queues_free(t);
     map_free_with_values(&t->onsets);
     pool_free(&t->admitted);
+    pool_free(&t->reserved);
     free(t);
 }
 

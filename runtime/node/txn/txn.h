@@ -7,6 +7,7 @@
  *                  sweeper --> finish.c <--'
  *   Snapshot (snapshot.c) --> the leaders of the namespace          History (history.c) --> read.c
  *
+ * precheck.h tests checks without the log. line.h and reserve.h let old transactions win.
  * stuck.h and recheck.h: what may pass a lock that a region without a leader keeps in place.
  *
  * Each `done` is called exactly once, perhaps before the function that starts the operation returns. */

@@ -35,8 +35,10 @@ struct node_txn {
     err_t (*check_plain)(void *apps, uint32_t ns, struct bytes key, struct err *e);
     void *apps;
     struct list reservations; /* of reserve.c */
+    struct pool reserved;     /* their number, by namespace */
     struct pool admitted;     /* of commit.c: transactions that make attempts, by namespace */
     struct forecast forecast;
+    uint64_t contended_until; /* of attempt.c; env_now() */
     bool stopped;
     struct node_txn_stats stats;
     _Atomic uint64_t last_client_write;

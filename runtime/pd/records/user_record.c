@@ -507,13 +507,13 @@ static bool ends_within_prefix(const struct bytes *end, struct bytes prefix)
     return bytes_compare(*end, bytes_from(next, len)) <= 0;
 }
 
-bool pd_user_may_read_range(const struct pd_user *user, uint32_t ns, struct bytes start,
-                            const struct bytes *end)
+bool pd_user_may_use_range(const struct pd_user *user, uint32_t ns, struct bytes start,
+                           const struct bytes *end, bool write)
 {
     if ((user->rights & PD_RIGHT_ADMIN) != 0)
         return true;
     for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++)
-        if (g->kind == PD_GRANT_KEYS && (g->ns == ns || g->ns == 0) &&
+        if (g->kind == PD_GRANT_KEYS && (g->ns == ns || g->ns == 0) && (g->write || !write) &&
             bytes_compare(start, g->prefix) >= 0 && ends_within_prefix(end, g->prefix))
             return true;
     return false;

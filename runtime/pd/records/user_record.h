@@ -110,8 +110,8 @@ uint64_t pd_user_password_id(const struct pd_user *user);
 bool pd_user_may_use_key(const struct pd_user *user, uint32_t ns, struct bytes key, bool write);
 /* Returns true if the user is an administrator, or has one grant that covers the whole range. `end` NULL: to the end of
  * the namespace. */
-bool pd_user_may_read_range(const struct pd_user *user, uint32_t ns, struct bytes start,
-                            const struct bytes *end);
+bool pd_user_may_use_range(const struct pd_user *user, uint32_t ns, struct bytes start,
+                           const struct bytes *end, bool write);
 /* Returns true if the user may read all keys of the namespace; with `write`, if the user may also write them. */
 bool pd_user_may_use_all(const struct pd_user *user, uint32_t ns, bool write);
 /* Returns true if the user may call the procedures of the namespace, or push them, as `kind` says. */

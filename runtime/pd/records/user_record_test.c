@@ -129,8 +129,8 @@ TEST(user_may_use_keys_with_a_granted_prefix)
 static bool bob_may_scan(const struct pd_users *u, const char *start, const char *end)
 {
     struct bytes range_end = end != NULL ? BYTES(end) : BYTES("");
-    return pd_user_may_read_range(pd_users_find(u, BYTES("bob")), 1, BYTES(start),
-                                  end != NULL ? &range_end : NULL);
+    return pd_user_may_use_range(pd_users_find(u, BYTES("bob")), 1, BYTES(start),
+                                 end != NULL ? &range_end : NULL, READ);
 }
 
 TEST(user_may_scan_only_within_a_granted_prefix)

@@ -3,6 +3,7 @@
 
 #include "base/hlc.h"
 #include "command.h"
+#include "txn/limits.h"
 
 #include "testing/txn_fixture.inc"
 
@@ -273,6 +274,149 @@ TEST(nobody_starves_at_a_hot_key)
         sim_cluster_run(cluster, SECOND);
     CHECK_EQ(crowd.refused, 0);
     end_with("a=400 z=400 ");
+}
+
+/* ---- Contention ---- */
+
+static uint64_t version_of(const char *key)
+{
+    return ASK(NET_CAS_GET, CasGet, .key = PB_TEXT(key))->version;
+}
+
+static PbTxnRequest *at_place(PbTxnRequest *q, uint64_t place)
+{
+    once(q)->context->place = place;
+    return q;
+}
+
+TEST(attempt_that_is_bound_to_fail_takes_no_locks)
+{
+    start();
+    uint64_t old = commit(TXN(PUT("z", "1")), ERR_OK)->version;
+    commit(TXN(PUT("z", "2")), ERR_OK);
+    PbTxnCheck *outdated[] = { WHEN(VERSION, "z", .version = old),
+                               WHEN(RANGE, "y", .read_stamp = old) };
+    commit(TXN(outdated[0], PUT("a", "no")), ERR_CONFLICT);
+    trap = (struct trap){ .kind = TXN_LOCK, .key = "a" };
+    for (int i = 0; i < 2; i++) {
+        PbTxnRequest *q = once(TXN(outdated[i], PUT("a", "no")));
+        uint64_t place =
+            commit(q, ERR_CONFLICT)->place; /* the node expects conflicts for a while */
+        sim_cluster_run(cluster, 2 * SECOND);
+        commit(at_place(q, place), ERR_CONFLICT);
+    }
+    CHECK(trap.write == NULL);
+    end_with("z=2 ");
+}
+
+/* Each has locked what the other has read. The younger one releases its lock slowly. */
+TEST(older_attempt_waits_for_the_lock_of_a_younger_one)
+{
+    start();
+    uint64_t version = commit(TXN(PUT("a", "0"), PUT("z", "0")), ERR_OK)->version;
+    CHECK_STR(content(), "a=0 z=0 ");
+    for (unsigned i = 0; i < STORES; i++)
+        sim_cluster_txn_limits(cluster, i)->turn_ms = 1500;
+    trap = (struct trap){ .kind = TXN_LOCK, .key = "y" };
+    struct bytes *older =
+        begin(NET_TXN, TXN(WHEN(VERSION, "z", .version = version), PUT("a", "1"), PUT("y", "1")));
+    struct trap locks = trap;
+    trap = (struct trap){ .kind = TXN_RELEASE, .key = "z" };
+    struct bytes *younger =
+        begin(NET_TXN, TXN(WHEN(VERSION, "a", .version = version), PUT("z", "no")));
+    struct trap releases = trap;
+    trap = locks;
+    pass_step();
+    trap = (struct trap){ .kind = TXN_RELEASE, .key = "a" };
+    sim_cluster_run(cluster, 300 * MS);
+    CHECK(older->len == 0 && trap.write == NULL);
+    trap = releases;
+    pass_step();
+    CHECK_EQ(code_of(older), ERR_OK);
+    CHECK_EQ(code_of(younger), ERR_CONFLICT);
+    end_with("a=1 y=1 z=0 ");
+}
+
+/* Fails a transaction that checks "a" and `other` until it has its turn, and returns its ticket. */
+static uint64_t starve(const char *other)
+{
+    PbTxnRequest *q = TXN(WHEN(VERSION, "a", .version = 1), WHEN(EXISTS, other), PUT("a", "no"));
+    PbTxnResponse *first = commit(q, ERR_CONFLICT);
+    CHECK(first->place != 0 && !first->has_turn);
+    CHECK(!commit(at_place(q, first->place), ERR_CONFLICT)->has_turn);
+    sim_cluster_run(cluster, (txn_limits_default.starving_ms + 100) * MS);
+    PbTxnResponse *last = commit(at_place(q, first->place), ERR_CONFLICT);
+    CHECK(last->has_turn);
+    return last->place;
+}
+
+TEST(starving_transaction_gets_its_turn)
+{
+    start();
+    commit(TXN(PUT("a", "0"), PUT("b", "0"), PUT("z", "0")), ERR_OK);
+    for (const char *const *other = (const char *[]){ "b", "z", NULL }; *other != NULL; other++) {
+        uint64_t ticket = starve(*other);
+        PbTxnRequest *q = TXN(WHEN(VERSION, "a", .version = version_of("a")),
+                              WHEN(VERSION, *other, .version = version_of(*other)), ADD("a", 1));
+        struct bytes *rival = begin(NET_TXN, TXN(ADD(*other, 1)));
+        CHECK(rival->len == 0);
+        commit(at_place(q, ticket), ERR_OK);
+        sim_cluster_run(cluster, 50 * MS);
+        CHECK(rival->len > 0);
+    }
+    end_with("a=2 b=1 z=1 ");
+}
+
+TEST(made_up_place_passes_nobody)
+{
+    start();
+    commit(TXN(PUT("a", "0"), PUT("z", "0")), ERR_OK);
+    uint64_t ticket = starve("z");
+    for (unsigned i = 0; i < STORES + 1; i++)
+        sim_cluster_txn_limits(cluster, i)->call.claimed_keys = 2;
+    struct bytes *put = begin(NET_TXN, at_place(TXN(PUT("a", "late")), 1));
+    struct bytes *waits =
+        begin(NET_TXN, at_place(TXN(WHEN(ABSENT, "zz"), WHEN(ABSENT, "z"), PUT("b", "no")), 1));
+    CHECK(put->len == 0 && waits->len == 0);
+    commit(at_place(TXN(WHEN(EXISTS, "a"), WHEN(EXISTS, "z")), ticket), ERR_OK);
+    PbTxnResponse *next = PB_DECODE(TxnResponse, wait_for(waits), &arena, NULL);
+    CHECK(next->has_turn && next->place > ticket);
+    CHECK(begin(NET_TXN, TXN(PUT("za", "between")))->len == 0); /* its keys have become a range */
+    sim_cluster_run(cluster, SECOND);
+    end_with("a=late z=0 za=between ");
+}
+
+TEST(client_that_keeps_reserving_delays_a_write_for_a_second_and_no_lease)
+{
+    start();
+    commit(TXN(PUT("a", "0", TTL(3000)), PUT("z", "0", TTL(60000))), ERR_OK);
+    PbTxnRequest *q = TXN(WHEN(VERSION, "a", .version = 1), WHEN(EXISTS, "z"));
+    uint64_t ticket = starve("z");
+    CHECK(begin(NET_TXN, TXN(WRITE(TOUCH, "z", TTL(90000))))->len > 0);
+    struct bytes *put = begin(NET_TXN, TXN(PUT("z", "1")));
+    CHECK(put->len == 0);
+    for (int i = 0; i < 25; i++) {
+        PbTxnResponse *m = commit(at_place(q, ticket), ERR_CONFLICT);
+        CHECK(m->has_turn);
+        ticket = m->place;
+        sim_cluster_run(cluster, 100 * MS);
+        CHECK(i < 8 || (put->len > 0 && code_of(put) == ERR_OK));
+    }
+    CHECK(begin(NET_RAW_GET, PB(RawGetRequest, .namespace_id = NS, .key = PB_TEXT("a")))->len > 0);
+    end_with("z=1 ");
+}
+
+TEST(renewal_over_regions_is_not_throttled)
+{
+    start();
+    commit(TXN(PUT("a", "0", TTL(60000)), PUT("z", "0")), ERR_OK);
+    CHECK_STR(content(), "a=0 z=0 ");
+    trap = (struct trap){ .kind = TXN_LOCK, .key = "a" };
+    struct bytes *response = begin(NET_TXN, TXN(WHEN(EXISTS, "z"), WRITE(TOUCH, "a", TTL(90000))));
+    CHECK_EQ(trap.write->write_class, WRITE_RENEWS);
+    pass_step();
+    CHECK_EQ(code_of(response), ERR_OK);
+    end_with("a=0 z=0 ");
 }
 
 TEST(checks_that_never_hold_together_fail)

@@ -1,5 +1,6 @@
 """Transactions and procedures."""
 
+import asyncio
 from typing import Any
 
 from ..case import Stage, case
@@ -68,6 +69,24 @@ async def conflict(s: Stage, variant: tuple[str | None, list[Any], Any]) -> None
     client = await s.client()
     s.proxy.intercept({TXN}, interfere)
     expect("what the last attempt has read", (await client.do("txn", steps=steps))["reads"], [read])
+    expect("the writes to the key", await s.ns.values("out"), ["v"])
+
+
+@case()
+async def turn(s: Stage) -> None:
+    """A transaction commits although a rival writes its key before each of its commits."""
+    puts: list[asyncio.Task[Any]] = []
+
+    async def interfere(exchange: Exchange) -> None:
+        puts.append(asyncio.create_task(s.ns.put("k", str(len(puts)))))
+        await asyncio.wait(puts[-1:], timeout=0.5)  # it waits once the transaction has its turn
+        await exchange.forward()
+
+    client = await s.client()
+    s.proxy.intercept({TXN}, interfere)
+    await client.do("txn", steps=[GET, PUT])
+    s.proxy.heal()
+    await asyncio.gather(*puts)
     expect("the writes to the key", await s.ns.values("out"), ["v"])
 
 
