@@ -267,7 +267,7 @@ static struct verdict test_writes(const struct run *r)
                                                              : greater(row->version + 1, r->stamp));
         v.adds = v.adds || c.op.write == TXN_WRITE_ADD;
         bool keeps_value = c.op.write == TXN_WRITE_TOUCH || c.op.write == TXN_WRITE_EXPIRE;
-        if (keeps_value || r->step.kind == TXN_LOCK)
+        if (keeps_value || txn_step_locks(r->step.kind))
             rewritten += row->value.len;
         if (row->version == UINT64_MAX)
             v.rc = ERR_OVERFLOW;
@@ -410,6 +410,7 @@ static struct txn_result apply_lock(const struct run *r)
         if (c.op.write == 0)
             continue;
         row.lock = r->step.lock;
+        row.lock.commit = 0;
         row.lock.stamp = r->committed;
         set_row(r, c.slot, TXN_CHANGE_SILENT, row);
         c.slot->pending = txn_batch_copy_write(r->batch, &c.op);
@@ -434,6 +435,20 @@ static struct txn_result apply_decide(const struct run *r)
     return (struct txn_result){ .rc = r->step.outcome,
                                 .number = r->step.number,
                                 .committed = is_committed(r, s) };
+}
+
+static struct txn_result apply_lock_and_decide(const struct run *r)
+{
+    struct txn_slot *s = first_op(r).slot;
+    if (!is_committed(r, s)) {
+        struct txn_result locked = apply_lock(r);
+        if (locked.rc != ERR_OK)
+            return locked;
+        assert(is_held(r, s));
+        s->row.lock.commit = greater(locked.number, r->step.lock.commit);
+        txn_slot_mark_changed(r->batch, s);
+    }
+    return (struct txn_result){ .number = s->row.lock.commit, .committed = true };
 }
 
 static struct txn_result apply_extend(const struct run *r)
@@ -510,10 +525,12 @@ struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, const struct
                                   uint64_t stamp)
 {
     static struct txn_result (*const steps[])(const struct run *) = {
-        [TXN_RAW] = apply_plain,       [TXN_CAS] = apply_plain,       [TXN_COMMIT] = apply_commit,
-        [TXN_LOCK] = apply_lock,       [TXN_DECIDE] = apply_decide,   [TXN_FINISH] = apply_finish,
-        [TXN_RELEASE] = apply_release, [TXN_RESOLVE] = apply_resolve, [TXN_SWEEP] = apply_sweep,
-        [TXN_CALL] = apply_call,       [TXN_EXTEND] = apply_extend,
+        [TXN_RAW] = apply_plain,       [TXN_CAS] = apply_plain,
+        [TXN_COMMIT] = apply_commit,   [TXN_LOCK] = apply_lock,
+        [TXN_DECIDE] = apply_decide,   [TXN_FINISH] = apply_finish,
+        [TXN_RELEASE] = apply_release, [TXN_RESOLVE] = apply_resolve,
+        [TXN_SWEEP] = apply_sweep,     [TXN_CALL] = apply_call,
+        [TXN_EXTEND] = apply_extend,   [TXN_LOCK_AND_DECIDE] = apply_lock_and_decide,
     };
     struct run r = run_of(b, ns, step, stamp);
     bool uses_rows = r.step.kind != TXN_TICK && r.step.kind != TXN_REPLY;
@@ -531,5 +548,5 @@ bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, const struct txn_ste
 bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, const struct txn_step *step)
 {
     struct run r = run_of(b, ns, step, 0);
-    return r.step.kind == TXN_DECIDE && is_committed(&r, first_op(&r).slot);
+    return txn_step_decides(r.step.kind) && is_committed(&r, first_op(&r).slot);
 }

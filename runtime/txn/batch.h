@@ -65,7 +65,7 @@ struct txn_result txn_batch_apply(struct txn_batch *b, uint32_t ns, const struct
                                   uint64_t stamp);
 /* True if applying the step would give ERR_KEY_LOCKED because of a lock, or if it is a TXN_CALL that would fail. */
 bool txn_batch_is_blocked(struct txn_batch *b, uint32_t ns, const struct txn_step *step);
-/* True if the step is a TXN_DECIDE whose attempt has a committed lock. */
+/* True if the step decides, and its attempt has a committed lock. */
 bool txn_batch_is_committed(struct txn_batch *b, uint32_t ns, const struct txn_step *step);
 
 /* Writes the rows of one key, and forgets it. Call it before anything else uses these rows. */

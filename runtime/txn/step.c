@@ -106,7 +106,7 @@ bool txn_step_decode(struct bytes in, struct txn_step *ret)
     uint64_t retention_s;
     *ret = (struct txn_step){ 0 };
     if (!take_u8(&in, &kind) || (kind & KIND_BITS) < TXN_RAW ||
-        (kind & ~(IS_LONG | KEEPS_HISTORY)) > TXN_REPLY || !take_varint(&in, &retention_s) ||
+        (kind & ~(IS_LONG | KEEPS_HISTORY)) > TXN_LAST_STEP || !take_varint(&in, &retention_s) ||
         retention_s > UINT32_MAX || !txn_take_lock(&in, &ret->lock) ||
         !txn_take_sized(&in, TXN_KEY_BYTES_MAX, &ret->keys) || !take_u8(&in, &outcome) ||
         !err_is_wire(outcome & ~HAS_KEEP) || !take_varint(&in, &ret->number) ||
@@ -141,6 +141,8 @@ static bool is_complete(const struct txn_step *step, unsigned count)
                step->number + step->result.len <= step->keep.reply_bytes;
     case TXN_LOCK:
         return lock->primary.len > 0 && lock->deadline != 0 && lock->commit == 0;
+    case TXN_LOCK_AND_DECIDE:
+        return lock->deadline != 0 && lock->commit != 0 && step->result.len == 0;
     case TXN_DECIDE:
         return count <= 2 && (step->outcome != ERR_OK || lock->commit != 0);
     case TXN_FINISH:
@@ -184,7 +186,10 @@ err_t txn_step_check(struct bytes in, struct bytes *first, struct bytes *last, s
         highest = op.key;
         written = op.write != 0 ? op.key : written;
     } while (step.ops.len > 0);
-    if (!is_complete(&step, count))
+    bool writes_only_primary =
+        bytes_equal(written, step.lock.primary) && bytes_equal(lowest, highest);
+    if (!is_complete(&step, count) ||
+        (step.kind == TXN_LOCK_AND_DECIDE && (written.len == 0 || !writes_only_primary)))
         return malformed(e);
     *first = lowest;
     *last = highest;

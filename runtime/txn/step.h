@@ -25,7 +25,8 @@ enum {
  *
  * Results are a struct storage_result, whose `version` is called *the number* here. RAW, CAS, COMMIT and LOCK do all or
  * nothing, and get ERR_KEY_LOCKED if one of their keys has a lock; so do all commands of the same request. That and
- * ERR_ABORTED are never recorded for an exactly-once write. Only RAW, CAS, COMMIT, DECIDE, CALL, REPLY may be one. */
+ * ERR_ABORTED are never recorded for an exactly-once write. Only RAW, CAS, COMMIT, CALL, REPLY and the steps that
+ * decide may be one. */
 enum txn_step_kind {
     TXN_RAW = 1, /* one op, with the result of a raw put or delete */
     TXN_CAS = 2, /* one op, with the result of a versioned put or delete */
@@ -74,7 +75,22 @@ enum txn_step_kind {
      * Without an attempt and a `result`, it reads the recorded part at that offset. The number is the size of all
      * parts; 0: the result has none, and is returned whole. Cluster version 6. */
     TXN_REPLY = 13,
+    /* A LOCK of the primary alone, and if that succeeds, its DECIDE. `lock.commit` is the lowest version that the other
+     * keys allow. OK: the number is the attempt's version. Other results are those of LOCK; `committed` is as for
+     * DECIDE. It must be an exactly-once write, or a late copy could lock the key again. Cluster version 8. */
+    TXN_LOCK_AND_DECIDE = 14,
+    TXN_LAST_STEP = TXN_LOCK_AND_DECIDE,
 };
+
+static inline bool txn_step_locks(enum txn_step_kind kind)
+{
+    return kind == TXN_LOCK || kind == TXN_LOCK_AND_DECIDE;
+}
+
+static inline bool txn_step_decides(enum txn_step_kind kind)
+{
+    return kind == TXN_DECIDE || kind == TXN_LOCK_AND_DECIDE;
+}
 
 /* True for the steps that end locks, or keep them alive until then. Other requests wait for these. */
 static inline bool txn_step_ends_locks(enum txn_step_kind kind)

@@ -58,7 +58,7 @@ enum sim_txn_habit {
 /* From now on clients write only these keys, a bit for each; 0: all. The others have time to expire. */
 void sim_txn_clients_focus(struct sim_txn_clients *t, unsigned keys, enum sim_txn_habit habit);
 /* Checks that a transaction gets its turn, although a rival writes the key that it has read before each of its commits.
- * Call it about every 20 ms until it returns true. All faults must have ended, and reservations last their default time. */
+ * Call it about every 20 ms until it returns true. All faults must have ended, and limits must leave time. */
 bool sim_txn_clients_contend(struct sim_txn_clients *t, uint64_t now_ns);
 void sim_txn_clients_answer(struct sim_txn_clients *t, size_t item, err_t rc,
                             struct bytes response);

@@ -12,6 +12,9 @@
  * "absent", "exists" and "has this value" can become true again. These are *pinned*: tested first, and then replaced by
  * "unchanged since that test".
  *
+ * If it checks only keys that it writes, nothing has to happen between its last lock and the decision. So it locks the
+ * other keys first, and one step locks the primary and decides (decision 0024).
+ *
  * With a history, the order of commit stamps must be the serial order. The attempt's is the greatest stamp of its
  * locks. So each region that is only read logs a stamp above it, and no row that is read may be newer.
  *
@@ -34,6 +37,8 @@
 #include "entries.h"
 #include "env/marks.h"
 #include "finish.h"
+#include "pd/version.h"
+#include "queues.h"
 #include "range.h"
 #include "reply.h"
 #include "reserve.h"
@@ -48,9 +53,10 @@ struct attempt {
     struct txn_lock lock;                 /* `commit` stays 0 until that is decided */
     struct txn_op_list written;           /* the writes, and the checks of their keys */
     struct txn_op_list pinned, unwritten; /* checks of other keys */
-    struct buf keys;                      /* the written keys; empty: nothing is locked */
-    struct buf ranges;                    /* that have them, if the primary must not list them */
-    const struct txn_entry *checked;      /* of a call: `unwritten` has its checks up to here */
+    uint32_t last_ops; /* the primary's, at the front of `written`, if it is locked last; else 0 */
+    struct buf keys;   /* the written keys; empty: nothing is locked */
+    struct buf ranges; /* that have them, if the primary must not list them */
+    const struct txn_entry *checked; /* of a call: `unwritten` has its checks up to here */
     struct env_timer extension;
     uint64_t version, sum;
     bool keeps_history;
@@ -184,11 +190,16 @@ static struct txn_send *step(struct attempt *a, enum txn_step_kind kind, struct 
         .applied = note_result,
         .done = done
     };
-    if (kind == TXN_COMMIT || kind == TXN_LOCK) {
+    if (kind == TXN_COMMIT || txn_step_locks(kind)) {
         uint64_t still_at = node_txn_still_at(c->txn, a->send.ns);
         a->send.step.version = still_at == 0 && is_of_call(a) ? c->procedure->now : still_at;
     }
     return &a->send;
+}
+
+static struct bytes listed_keys(const struct attempt *a)
+{
+    return buf_bytes(a->ranges.len > 0 ? &a->ranges : &a->keys);
 }
 
 /* ---- Deciding ----------------------------------------------------------------------------- */
@@ -209,17 +220,24 @@ static void decided(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
     struct txn_result r = a->decision;
-    if (rc == ERR_OK && r.committed) {
+    enum net_effect *effect = &a->commit->call.effect;
+    if (rc == ERR_OK && r.committed && s->step.kind == TXN_DECIDE) {
         a->lock.commit = s->step.lock.commit;
         r.rc = ERR_OK;
         r.number = s->step.number;
         r.is_repeat = false;
+    } else if (rc == ERR_OK && r.committed) {
+        /* If the region has forgotten the result, only a sweeper can learn the version. */
+        a->lock.commit = r.rc == ERR_OK ? r.number : 0;
+        rc = r.rc;
+        net_effect_raise(effect, rc == ERR_OK ? NET_EFFECT_NONE : NET_EFFECT_UNKNOWN);
     }
+    if (rc == ERR_OK && r.rc == ERR_KEY_LOCKED)
+        rc = r.rc;
     /* Without a recorded decision, a lost DECIDE may still commit, or has done so, and a sweeper has removed the locks
      * since. */
     bool is_recorded = rc == ERR_OK && r.rc != ERR_ABORTED && r.rc != ERR_SESSION_EXPIRED &&
                        r.rc != ERR_SERVER_IS_BUSY;
-    enum net_effect *effect = &a->commit->call.effect;
     net_effect_raise(effect, is_recorded ? net_effect_of(r.rc) : s->unnoticed);
     if (!is_recorded && *effect != NET_EFFECT_NONE) {
         txn_commit_fail(
@@ -271,8 +289,14 @@ static void decide(struct attempt *a)
     a->named[0].key = has_stand_in ? call->stand_in : c->request.primary;
     a->named[1].key = c->request.primary;
     enum txn_step_kind kind = call != NULL && a->keys.len == 0 ? TXN_CALL : TXN_DECIDE;
-    struct txn_send *s =
-        step(a, kind, (struct txn_op_list){ a->named, .count = 1 + has_stand_in }, decided);
+    struct txn_op_list ops = { a->named, .count = 1 + has_stand_in };
+    if (a->last_ops > 0) {
+        assert(outcome == ERR_OK);
+        kind = TXN_LOCK_AND_DECIDE;
+        ops = (struct txn_op_list){ a->written.ops, .count = a->last_ops };
+    }
+    struct txn_send *s = step(a, kind, ops, decided);
+    s->step.keys = txn_step_locks(kind) ? listed_keys(a) : BYTES("");
     s->in_parts = false;
     if (call != NULL)
         s->step.result = call->result;
@@ -450,9 +474,25 @@ static void choose_commit_stamp(struct attempt *a)
             a->version = a->committed;
 }
 
+static void locked(struct txn_send *s, err_t rc);
+
+/* The primary will not be locked, but an earlier check may fail there too. Its write is the first op. */
+static void test_primary(struct attempt *a)
+{
+    struct txn_op_list checks = { a->written.ops + 1, .count = a->last_ops - 1 };
+    struct txn_send *s = step(a, TXN_COMMIT, checks, locked);
+    a->last_ops = 0;
+    s->by_reads = true;
+    txn_send(a->commit->txn, s);
+}
+
 static void locked(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
+    if (a->last_ops > 0 && (a->failure == ERR_CONFLICT || (a->failure != ERR_OK && rc == ERR_OK))) {
+        test_primary(a);
+        return;
+    }
     if (!step_has_passed(s, rc))
         return;
     enter(a, VALIDATING);
@@ -505,7 +545,7 @@ static void lock(struct attempt *a, struct txn_op_list list,
 {
     struct txn_send *s = step(a, TXN_LOCK, list, done);
     s->step.lock = a->lock;
-    s->step.keys = buf_bytes(a->ranges.len > 0 ? &a->ranges : &a->keys);
+    s->step.keys = listed_keys(a);
     s->applied = note_locked;
     txn_send(a->commit->txn, s);
 }
@@ -515,10 +555,9 @@ static void primary_locked(struct txn_send *s, err_t rc)
     struct attempt *a = attempt_of(s);
     if (!step_has_passed(s, rc))
         return;
+    uint32_t skipped = a->commit->primary_ops + a->last_ops;
     enter(a, LOCKING);
-    lock(a,
-         (struct txn_op_list){ a->written.ops + a->commit->primary_ops,
-                               .count = a->written.count - a->commit->primary_ops },
+    lock(a, (struct txn_op_list){ a->written.ops + skipped, .count = a->written.count - skipped },
          locked);
 }
 
@@ -571,6 +610,21 @@ static void list_ranges(struct attempt *a)
     }
 }
 
+/* A leader holds up no step that decides. So the primary is locked like the other keys if somebody else is next there,
+ * and after a failed attempt. A sum and a commit stamp must be known before the decision. */
+static bool may_lock_primary_last(const struct attempt *a)
+{
+    const struct txn_commit *c = a->commit;
+    const struct txn_request *r = &c->request;
+    uint32_t ns = r->message->namespace_id;
+    txn_release_expired(c->txn);
+    return !is_of_call(a) && r->message->context->client_id != 0 && r->message->n_writes > 1 &&
+           a->written.count == r->count && !r->has_ranges && !r->has_add && !a->keeps_history &&
+           c->pause.count == 0 && c->place == 0 && !txn_key_has_waiter(c->txn, ns, r->primary) &&
+           !txn_key_is_reserved(&c->txn->reservations, ns, r->primary, c->since) &&
+           node_pd_client_version(c->txn->node->pd_client) >= PD_VERSION_LOCK_AND_DECIDE;
+}
+
 static void pinned(struct txn_send *s, err_t rc)
 {
     struct attempt *a = attempt_of(s);
@@ -593,6 +647,8 @@ static void pinned(struct txn_send *s, err_t rc)
         list_ranges(a);
     if (is_of_call(a) && a->keys.len > 0)
         env_timer_start(a->env, &a->extension, t->limits->lock_ms * MS / 4);
+    if (may_lock_primary_last(a))
+        a->last_ops = move_primary_first(written->ops, written->count, a->lock.primary);
     enter(a, LOCKING_PRIMARY);
     if (a->commit->primary_ops > 0)
         lock(a, (struct txn_op_list){ written->ops, .count = a->commit->primary_ops },

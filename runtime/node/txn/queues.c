@@ -107,6 +107,11 @@ void txn_waiter_remove(struct node_txn *t, struct txn_pause *p)
         leave(&t->waiters, &p->places);
 }
 
+bool txn_key_has_waiter(const struct node_txn *t, uint32_t ns, struct bytes key)
+{
+    return find(&t->waiters, ns, key) != NULL;
+}
+
 bool txn_overtakes_waiter(const struct node_txn *t, const struct command *command)
 {
     struct txn_step step;
@@ -114,7 +119,7 @@ bool txn_overtakes_waiter(const struct node_txn *t, const struct command *comman
     if (t->waiters.count == 0 || !txn_step_decode(command->value, &step) || step.kind != TXN_LOCK)
         return false;
     while (txn_take_op(&step.ops, &op))
-        if (find(&t->waiters, command->namespace_id, op.key) != NULL)
+        if (txn_key_has_waiter(t, command->namespace_id, op.key))
             return true;
     return false;
 }

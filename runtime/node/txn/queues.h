@@ -15,6 +15,7 @@ void txn_waiter_add(struct txn_pause *p, uint32_t ns, struct bytes key);
 /* Keeps new locks away from a key until the request has had its turn, after its pause has ended. */
 void txn_waiter_keep(struct node_txn *t, struct txn_pause *p, uint32_t ns, struct bytes key);
 void txn_waiter_remove(struct node_txn *t, struct txn_pause *p);
+bool txn_key_has_waiter(const struct node_txn *t, uint32_t ns, struct bytes key);
 /* Returns true if the command is a TXN_LOCK of a key that has a waiter. */
 bool txn_overtakes_waiter(const struct node_txn *t, const struct command *command);
 

@@ -88,7 +88,7 @@ static enum write_class class_of_step(const struct command *command, const PbTxn
         return WRITE_ENDS_LOCKS;
     if (q->renews)
         return WRITE_RENEWS;
-    return !q->when_full ? WRITE_GROWS : step.kind == TXN_LOCK ? WRITE_SHRINKS : WRITE_UPKEEP;
+    return !q->when_full ? WRITE_GROWS : txn_step_locks(step.kind) ? WRITE_SHRINKS : WRITE_UPKEEP;
 }
 
 static bool grows(const struct txn_send *s)
@@ -378,11 +378,13 @@ static void decode_response(const struct fan_out_part *part, struct bytes respon
     arena_free(&arena);
 }
 
-/* An attempt does not keep its locks while another region elects a leader. */
+/* An attempt does not keep its locks while a region elects a leader or refuses writes, unless it may have committed. */
 static bool gives_up(struct fan_out *fan)
 {
     const struct txn_send *s = container_of(fan, struct txn_send, fan);
-    bool is_before_decision = s->step.kind == TXN_LOCK || s->step.kind == TXN_COMMIT;
+    bool is_before_decision =
+        s->step.kind == TXN_LOCK || s->step.kind == TXN_COMMIT ||
+        (s->step.kind == TXN_LOCK_AND_DECIDE && fan->effect == NET_EFFECT_NONE);
     return s->is_needless || (is_before_decision && fan_out_has_tried_enough(fan));
 }
 

@@ -25,7 +25,8 @@ enum {
     PD_VERSION_UNLISTED = 8,     /* tombstones without side rows */
     PD_VERSION_PLACED = 8,       /* writes to a namespace wait until its hard rules hold */
     PD_VERSION_READ_ROUNDS = 8,  /* rounds between stores confirm reads */
-    PD_VERSION_PLACES_IN_LINE = 8, /* clients' transactions get places, and reserve keys */
+    PD_VERSION_PLACES_IN_LINE = 8,  /* clients' transactions get places, and reserve keys */
+    PD_VERSION_LOCK_AND_DECIDE = 8, /* that step of a transaction */
     PD_VERSION_REWINDS =
         8, /* log entries in which versions leap; the record of restores and recoveries */
 };

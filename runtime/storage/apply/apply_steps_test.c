@@ -372,6 +372,33 @@ TEST(an_attempt_replaces_only_the_timer_that_it_has_read)
     replica_close(&r);
 }
 
+TEST(one_step_locks_the_primary_and_decides)
+{
+    struct replica r = replica_open();
+    struct txn_step step = step_of(TXN_LOCK_AND_DECIDE, 1);
+    uint64_t old = COMMIT(&r, { PUT("a", "0") }).version;
+    CHECK_EQ(RUN(&r, step, { PUT("a", "1") }, { PUT("b", "1") }).rc, ERR_INVALID_ARGUMENT);
+    CHECK_EQ(RUN(&r, step, { PUT("b", "1") }).rc, ERR_INVALID_ARGUMENT);
+    CHECK_EQ(RUN(&r, step, { KEY("a") }).rc, ERR_INVALID_ARGUMENT);
+    struct storage_result result = RUN(&r, step, { PUT("a", "1"), .check = TXN_CHECK_ABSENT });
+    CHECK(result.rc == ERR_CONFLICT && !result.committed && row_of(&r, "a").lock.attempt == 0);
+    step.lock.commit = 1;
+    result = RUN(&r, step, { PUT("a", "1") });
+    CHECK(result.committed && result.version > old);
+    CHECK_EQ(RUN(&r, step, { PUT("a", "1") }).version, result.version);
+    CHECK_EQ(RUN(&r, step_of(TXN_LOCK_AND_DECIDE, 2), { PUT("a", "2") }).rc, ERR_KEY_LOCKED);
+    CHECK_EQ(RUN(&r, step_of(TXN_RESOLVE, 1), { KEY("a") }).version, result.version);
+    RUN(&r, step_of(TXN_FINISH, 1), { KEY("a") });
+    CHECK_BYTES(row_of(&r, "a").value, BYTES("1"));
+    step = step_of(TXN_LOCK_AND_DECIDE, 2);
+    step.lock.commit = 2 * VERSION;
+    CHECK_EQ(RUN(&r, step, { PUT("a", "2") }).version, 2 * VERSION);
+    RUN(&r, step_of(TXN_FINISH, 2), { KEY("a") });
+    r.ms = DEADLINE_MS + 1;
+    CHECK_EQ(RUN(&r, step_of(TXN_LOCK_AND_DECIDE, 3), { PUT("a", "3") }).rc, ERR_ABORTED);
+    replica_close(&r);
+}
+
 TEST(a_pending_time_to_live_has_no_exact_preview)
 {
     struct replica r = replica_open();

@@ -210,7 +210,7 @@ TEST(key_does_not_expire_early_when_the_leader_with_a_fast_clock_takes_over)
 }
 
 static uint32_t
-    owners[TXN_REPLY + 1]; /* of the last step of each kind that went to another store */
+    owners[TXN_LAST_STEP + 1]; /* of the last step of each kind that went to another store */
 
 void __real_net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call);
 void __wrap_net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *call);

@@ -276,6 +276,116 @@ TEST(nobody_starves_at_a_hot_key)
     end_with("a=400 z=400 ");
 }
 
+/* ---- The primary is locked last ---- */
+
+TEST(one_step_locks_the_primary_and_decides)
+{
+    start();
+    uint64_t old = commit(TXN(PUT("a", "0"), PUT("z", "0")), ERR_OK)->version;
+    CHECK_STR(content(), "a=0 z=0 ");
+    trap = (struct trap){ .kind = TXN_LOCK_AND_DECIDE, .key = "a" };
+    struct bytes *response =
+        begin(NET_TXN, once(TXN(WHEN(VERSION, "a", .version = old), PUT("a", "1"), PUT("z", "1"))));
+    CHECK_EQ(ASK(NET_CAS_GET, CasGet, .key = PB_TEXT("a"))->version, old);
+    CHECK_EQ(trap.write->write_class, WRITE_GROWS);
+    pass_step();
+    uint64_t version = PB_DECODE(TxnResponse, wait_for(response), &arena, NULL)->version;
+    CHECK_EQ(ASK(NET_CAS_GET, CasGet, .key = PB_TEXT("a"))->version, version);
+    CHECK_EQ(ASK(NET_CAS_GET, CasGet, .key = PB_TEXT("z"))->version, version);
+    PbTxnRequest *outdated = once(
+        TXN(WHEN(EXISTS, "z"), WHEN(VERSION, "a", .version = old), PUT("a", "no"), PUT("z", "no")));
+    CHECK_EQ(commit(outdated, ERR_CONFLICT)->failed_check, 1);
+    CHECK(begin(NET_RAW_GET, PB(RawGetRequest, .namespace_id = NS, .key = PB_TEXT("z")))->len > 0);
+    PbTxnRequest *both = TXN(WHEN(ABSENT, "a"), WHEN(ABSENT, "z"), PUT("a", "no"), PUT("z", "no"));
+    CHECK_EQ(commit(once(both), ERR_CONFLICT)->failed_check, 0);
+    both = TXN(WHEN(ABSENT, "z"), WHEN(ABSENT, "a"), PUT("a", "no"), PUT("z", "no"));
+    CHECK_EQ(commit(once(both), ERR_CONFLICT)->failed_check, 0);
+    commit(once(TXN(WHEN(ABSENT, "a"), PUT("a", "no"), WRITE(TOUCH, "y", TTL(1)))), ERR_CONFLICT);
+    commit(once(TXN(PUT("a", "no"), WRITE(TOUCH, "y", TTL(1)))), ERR_NOT_FOUND);
+    end_with("a=1 z=1 ");
+}
+
+TEST(primary_is_locked_last_only_where_that_is_safe)
+{
+    start();
+    trap = (struct trap){ .kind = TXN_LOCK_AND_DECIDE, .key = "a" };
+    commit(TXN(PUT("a", "1"), PUT("z", "1")), ERR_OK);
+    CHECK_STR(content(), "a=1 z=1 ");
+    commit(once(TXN(WHEN(ABSENT, "y"), PUT("a", "2"), PUT("z", "2"))), ERR_OK);
+    CHECK_STR(content(), "a=2 z=2 ");
+    CHECK(trap.write == NULL);
+    end_with("a=2 z=2 ");
+}
+
+TEST(primary_that_is_locked_last_gets_a_greater_version)
+{
+    start();
+    trap = (struct trap){ .kind = TXN_LOCK_AND_DECIDE, .key = "a" };
+    struct bytes *response = begin(NET_TXN, once(TXN(PUT("a", "1"), PUT("z", "1"))));
+    uint64_t between = commit(TXN(PUT("a", "0")), ERR_OK)->version;
+    pass_step();
+    CHECK(PB_DECODE(TxnResponse, wait_for(response), &arena, NULL)->version > between);
+    end_with("a=1 z=1 ");
+}
+
+/* The first copy of the step is applied at once, after the deadline, or after the whole transaction. */
+TEST(lost_step_that_locks_and_decides_counts_once)
+{
+    for (int fate = 0; fate < 3; fate++) {
+        struct command late;
+        start();
+        trap = (struct trap){ .kind = TXN_LOCK_AND_DECIDE, .key = "a", .after_apply = fate == 0 };
+        struct bytes *response = begin(NET_TXN, once(TXN(PUT("a", "1"), PUT("z", "1"))));
+        struct bytes body = from_pb(pb_copy(&arena, *trap.write->bodies));
+        struct region_store *store = trap.store;
+        CHECK_EQ(command_decode(COMMAND_TXN, body, &late, NULL), ERR_OK);
+        if (fate == 1) {
+            sim_cluster_run(cluster, 7 * SECOND);
+            CHECK_STR(content(), "");
+            pass_step(); /* too late, so a second attempt commits */
+        } else {
+            fail_step(ERR_UNDETERMINED);
+        }
+        CHECK_EQ(code_of(response), ERR_OK);
+        CHECK_STR(content(), "a=1 z=1 ");
+        commit(TXN(PUT("a", "2")), ERR_OK);
+        struct region_write w = { .commands = &late,
+                                  .bodies = &body,
+                                  .count = 1,
+                                  .deadline = UINT64_MAX,
+                                  .done = keep_result };
+        region_propose(store, &w);
+        sim_cluster_run(cluster, 7 * SECOND);
+        end_with("a=2 z=1 ");
+    }
+}
+
+/* The repeat meets another attempt's lock, and the first copy arrives when that is gone. */
+TEST(attempt_in_doubt_keeps_its_locks_although_its_primary_is_taken)
+{
+    struct command late;
+    start();
+    trap = (struct trap){ .kind = TXN_LOCK_AND_DECIDE, .key = "a" };
+    struct bytes *response = begin(NET_TXN, once(TXN(PUT("a", "1"), PUT("z", "1"))));
+    struct trap first = trap;
+    struct bytes body = from_pb(pb_copy(&arena, *trap.write->bodies));
+    CHECK_EQ(command_decode(COMMAND_TXN, body, &late, NULL), ERR_OK);
+    trap = (struct trap){ .kind = TXN_FINISH, .key = "y" };
+    commit(TXN(PUT("a", "0"), PUT("y", "0")), ERR_OK);
+    sim_cluster_run(cluster, 100 * MS);
+    first.write->rc = ERR_UNDETERMINED;
+    first.done(first.write);
+    CHECK_EQ(code_of(response), ERR_UNDETERMINED);
+    pass_step();
+    sim_cluster_run(cluster, 300 * MS);
+    struct region_write w = {
+        .commands = &late, .bodies = &body, .count = 1, .deadline = UINT64_MAX, .done = keep_result
+    };
+    region_propose(first.store, &w);
+    sim_cluster_run(cluster, 7 * SECOND);
+    end_with("a=1 y=0 z=1 ");
+}
+
 /* ---- Contention ---- */
 
 static uint64_t version_of(const char *key)
