@@ -15,7 +15,8 @@ enum {
     KEPT_BYTES = 256,          /* of an empty buffer */
     SESSION_BYTES = 512 << 10, /* of a call's arguments are left for its session */
 };
-#define LINGER_NS (10 * SECOND) /* for a client to read its last replies */
+#define LINGER_NS  (10 * SECOND) /* for a client to read its last replies */
+#define GIVE_UP_NS SECOND        /* a client that leaves after so long a silence has timed out */
 
 /* ---- Ending ---- */
 
@@ -167,10 +168,12 @@ void redis_conn_settle(struct redis_conn *c)
     redis_memory_count(c, r->memory.per_conn + c->subscriber.bytes +
                               sum_buffers(c, is_in_use ? capacity_of : trim_buffer));
     bool is_ahead = redis_conn_queued(c).len >= READ_AHEAD || list_linked(&c->stranger);
-    if (c->state == REDIS_ENDING || redis_memory_may_read(c, is_ahead))
+    if (c->state == REDIS_ENDING || redis_memory_may_read(c, is_ahead)) {
         env_stream_resume(c->io.stream);
-    else
+    } else {
         env_stream_pause(c->io.stream);
+        c->io.silent_since = 0;
+    }
     redis_memory_keep_limit(r);
     if (r->state == REDIS_DRAINING)
         redis_check_end(r);
@@ -220,7 +223,16 @@ static void parse(struct redis_conn *c, struct bytes in)
     }
 }
 
-/* Commands that have arrived are run even if their client has left, as in Redis. Only a blocked one ends. */
+/* A client that sends its commands and leaves at once gets them run, as in Redis. One that leaves after a wait has
+ * timed out, and its command would only add to the overload. A command that has taken some of its steps goes on. */
+static bool has_given_up(const struct redis_conn *c, uint64_t now)
+{
+    bool has_waited = c->io.silent_since != 0 && now - c->io.silent_since >= GIVE_UP_NS;
+    return c->progress.blocked_until != 0 ||
+           (has_waited && redis_call_is_running(&c->call) && c->progress.again.len == 0 &&
+            c->progress.database == 0);
+}
+
 static void received(void *conn, size_t len, err_t rc)
 {
     struct redis_conn *c = conn;
@@ -229,7 +241,8 @@ static void received(void *conn, size_t len, err_t rc)
     c->owner->stats.bytes_in += len;
     c->io.has_ended = c->io.has_ended || len == 0;
     bool is_revoked = rc == ERR_PERMISSION_DENIED; /* its certificate */
-    if (is_revoked || (len == 0 && c->progress.blocked_until != 0))
+    c->io.silent_since = len > 0 ? c->used : c->io.silent_since;
+    if (is_revoked || (len == 0 && has_given_up(c, c->used)))
         redis_conn_close(c);
     else if (len > 0 && c->state == REDIS_OPEN && c->io.last_error == NULL &&
              (c->io.has_peer || meet(c)))

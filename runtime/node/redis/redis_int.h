@@ -179,6 +179,7 @@ struct redis_conn {
         struct env_write write;
         char
             *last_error; /* the reply after the queue, with which the connection ends; NULL: none */
+        uint64_t silent_since; /* env_now() of the last input; 0: reading has paused since */
         bool has_peer;
         bool has_ended, is_shut; /* the client sends no more; this node does not */
     } io;

@@ -330,7 +330,7 @@ static void call_done(struct redis_call *call, err_t rc, struct bytes result)
         redis_count_doubt(c);
         redis_conn_end(c);
     } else if (rc == ERR_UNAVAILABLE) {
-        fail_call(c, "TRYAGAIN nothing was done within redis.timeout_ms; last error: ",
+        fail_call(c, "TRYAGAIN nothing was done in time; last error: ",
                   result.len > 0 ? result : BYTES("the keys have no leader"));
         redis_conn_end(c);
     } else if (rc != ERR_CALL_WAITS && c->call_count > 1) {

@@ -611,7 +611,7 @@ TEST(overload_of_redis_scripts_gets_tryagain_and_has_no_effect)
     sim_cluster_run(cluster, 2 * SECOND);
     for (unsigned i = 0; i < OFFERED; i++) {
         static const char refusal[] =
-            "-TRYAGAIN nothing was done within redis.timeout_ms; last error: the namespace gets more calls";
+            "-TRYAGAIN nothing was done in time; last error: the namespace gets more calls";
         CHECK(all[i].reply[0] == ':' || bytes_starts_with(BYTES(all[i].reply), BYTES(refusal)));
         done += all[i].reply[0] == ':';
         env_stream_close(all[i].stream);
@@ -619,6 +619,22 @@ TEST(overload_of_redis_scripts_gets_tryagain_and_has_no_effect)
     CHECK(done > OFFERED / 4 && done < OFFERED / 2);
     begin_incr(leader);
     CHECK_EQ(strtoul(end_incr(5) + 1, NULL, 10), done + 2);
+    sim_cluster_free(cluster);
+}
+
+TEST(queued_redis_commands_run_unless_their_clients_have_timed_out)
+{
+    static struct connection all[60];
+    start_redis();
+    slow_down();
+    for (unsigned i = 0; i < 60; i++, sim_cluster_run(cluster, MS))
+        connect_redis(&all[i], i % 2 ? other : leader, "EVAL \"redis.call('INCR','c')\" 0\r\n");
+    for (unsigned i = 60; i-- > 0; sim_cluster_run(cluster, i == 40 ? 1100 * MS : 2 * MS))
+        env_stream_close(all[i].stream); /* the last 20 leave at once */
+    sim_cluster_run(cluster, 10 * SECOND);
+    begin_incr(leader);
+    unsigned long done = strtoul(end_incr(5) + 1, NULL, 10) - 2;
+    CHECK(done >= 20 + 10 && done <= 20 + 18);
     sim_cluster_free(cluster);
 }
 
