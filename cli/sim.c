@@ -161,7 +161,7 @@ static const struct cli_option options[] = {
     { "skip", 0, "LIST", "attacks that are left out, by number: 3,17,20-25" },
     { "storm", 0, NULL, "stores whose regions change all the time, instead of whole nodes" },
     { "short", 0, NULL, "a few seconds with some of the loads, full of aimed faults" },
-    { "load", 0, "NAME", "the only side load, such as calls, apps or redis" },
+    { "load", 0, "NAME", "the side load to test, such as calls, apps or redis" },
     { "jobs", 0, "N", "seeds at a time (default: 1)" },
     { "trace", 0, NULL, "a line for everything that nodes, clients and nemesis do" },
     { "log", 0, "LEVEL", "the same, with what nodes log from that level on (default: warn)" },

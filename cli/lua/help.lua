@@ -10,7 +10,7 @@ local EXIT_CODES = { -- enum cli_exit
   { 0, 'done' },
   { 1, 'the answer is no: key not found, conflict, failed check, refused call or admin command, error in a script' },
   { 2, 'a mistake in the command line or the config' },
-  { 3, 'the request was refused or failed; nothing was written (by kv load and restore: only a part)' },
+  { 3, 'the request was refused or failed; nothing was written (by kv load, restore and verbs with several steps: perhaps a part)' },
   { 4, 'no node answered in time; nothing was written' },
   { 5, 'a write was sent and not answered: it may have happened; read the key before you repeat it' },
   { 6, 'a procedure was still waiting when the time was over; nothing was written' },

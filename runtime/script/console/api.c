@@ -117,7 +117,7 @@ void script_call_note_change(struct script_call *call)
 
 err_t script_api_conclude(const struct script_caller *caller, err_t rc, struct buf *message)
 {
-    if (rc != ERR_DEADLINE_EXCEEDED || !caller->may_have_changed)
+    if ((rc != ERR_DEADLINE_EXCEEDED && rc != ERR_BUDGET) || !caller->may_have_changed)
         return rc;
     bool is_line = message->len > 0 && message->data[message->len - 1] == '\n';
     must_append(message, is_line ? BYTES("it had already sent changes, which are not undone\n")
