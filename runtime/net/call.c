@@ -267,13 +267,14 @@ void net_call_start(struct net_conn *c, const struct net_frame *f, const struct 
                                .origin = origin,
                                .mean = &sizes->mean,
                                .expected = is_forwarded_part ? 0 : net_call_expected_size(s, h),
-                               .secret = h->secret };
+                               .secret = h->secret,
+                               .is_poll = f->method == NET_WATCH };
     assert(f->raw.len <= sizeof call->raw);
     if (f->raw.len > 0)
         memcpy(call->raw, f->raw.data, f->raw.len);
     list_push_back(&c->calls, &call->link);
     c->inflight++;
-    c->polls += f->method == NET_WATCH;
+    c->polls += call->is_poll;
     s->stats.inflight++;
     s->stats.inflight_bytes += f->body.len;
     c->expected += call->expected;
@@ -308,7 +309,8 @@ static void end_call(struct net_call *call)
     s->expected -= call->expected;
     c->expected -= call->expected;
     c->inflight--;
-    c->polls -= call->request.method == NET_WATCH;
+    c->polls -= call->is_poll;
+    assert(c->polls <= c->inflight);
     call_free(s, call);
     net_server_memory_freed(s);
     if (s->draining)
@@ -365,7 +367,7 @@ bool net_call_try_park(struct net_call *call, uint64_t held)
     enum { OF_STORE_MAX = 512 }; /* half of the calls that a store sends at a time (peers.c) */
     const struct net_conn *c = call->conn;
     uint32_t half = c->server->limits.inflight_max / 2;
-    uint32_t used = call->request.method == NET_WATCH ? c->inflight : net_conn_counted(c);
+    uint32_t used = call->is_poll ? c->inflight : net_conn_counted(c);
     net_call_park(call);
     return c->store == 0
                ? used <= half
@@ -374,7 +376,7 @@ bool net_call_try_park(struct net_call *call, uint64_t held)
 
 bool net_call_has_poll_place(const struct net_call *call)
 {
-    return call->request.method == NET_WATCH && call->conn->polls <= call->conn->poll_places;
+    return call->is_poll && call->conn->polls <= call->conn->poll_places;
 }
 
 /* Updates the method's mean response size, a moving average. */

@@ -151,6 +151,7 @@ struct net_call {
     size_t expected;        /* expected response size */
     size_t held;            /* the part of `expected` that is in memory: net_call_hold() */
     bool cancelled, secret; /* secret: as in struct net_handler */
+    bool is_poll;           /* it counts in conn->polls. A relay changes request.method */
     void (*on_cancel)(void *user);
     void *on_cancel_user;
     uint8_t raw[NET_TRACE_BYTES +

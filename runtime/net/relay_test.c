@@ -200,6 +200,19 @@ TEST(relay_does_not_delay_calls_to_a_store_that_nobody_reaches)
     end();
 }
 
+TEST(relay_of_a_poll_leaves_no_count_of_polls)
+{
+    struct ask q;
+    begin_broken(1);
+    ask(&q, a, 2, NET_WATCH, BYTES("x"), second);
+    WAIT(q.done);
+    CHECK_EQ(q.rc, ERR_OK);
+    list_for_each(node, &c->server->conns)
+        CHECK_EQ(container_of(node, struct net_conn, link)->polls, 0);
+    buf_free(&q.body);
+    end();
+}
+
 TEST(relay_refuses_a_wrong_envelope)
 {
     uint8_t bytes[NET_ENVELOPE_BYTES], *at = bytes;

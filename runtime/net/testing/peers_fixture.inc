@@ -157,7 +157,7 @@ static struct net_limits usual_limits(void)
 static void serve(struct node *n, struct net_limits limits, const char *address, uint64_t id,
                   const uint8_t cluster[16])
 {
-    static struct net_handler handlers[NODES + 2][4];
+    static struct net_handler handlers[NODES + 2][5];
     struct net_handler *h = handlers[n->id];
     h[0] = (struct net_handler){ .method = ECHO, .name = "Echo", .handle = echo, .user = n };
     h[1] = (struct net_handler){
@@ -166,11 +166,12 @@ static void serve(struct node *n, struct net_limits limits, const char *address,
     h[2] = (struct net_handler){ .method = BIG, .name = "Big", .handle = reply_big, .user = n };
     h[3] =
         (struct net_handler){ .method = NET_CALL, .name = "Call", .handle = hold_call, .user = n };
+    h[4] = (struct net_handler){ .method = NET_WATCH, .name = "Watch", .handle = echo, .user = n };
     struct net_server_config config = {
         .address = address != NULL ? address : "127.0.0.1:0",
         .limits = limits,
         .handlers = h,
-        .handler_count = 4,
+        .handler_count = 5,
         .cluster_id = bytes_from(cluster, 16),
         .node_id = id,
         .identity = "flotilla/test",
