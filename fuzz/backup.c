@@ -72,6 +72,8 @@ static void read_file(struct bytes file, uint32_t ns)
         if (rc == ERR_OK && !end)
             check_rows(rows);
     }
+    if (rc == ERR_OK && !selection.has_index)
+        rc = backup_reader_check_index(r, /* sums */ NULL, &e);
     FUZZ_CHECK((rc == ERR_OK) == (e.msg[0] == 0));
     if (rc == ERR_OK)
         FUZZ_CHECK(selection.has_index || source.left.len == 0);

@@ -33,6 +33,7 @@ struct backup_chain {
     struct backup_moment *moment; /* the changes after the last file; NULL: none */
     uint32_t selected;            /* the only namespace whose rows are returned; 0: all are */
     struct backup_sums *selected_sums; /* of its rows so far */
+    bool checks_indexes;
     struct file files[];
 };
 
@@ -304,6 +305,8 @@ static int rows_of_files(struct backup_chain *c, struct bytes *rows, bool *end)
     if (file_ended) {
         *end = is_last_file;
         if (!is_last_file) {
+            if (c->checks_indexes && backup_reader_check_index(f->reader, NULL, &e) != ERR_OK)
+                return backup_error(c->cli, f->name, &e);
             c->earlier_bytes += backup_reader_bytes(f->reader);
             backup_reader_free(f->reader); /* it may hold much memory */
             f->reader = NULL;
@@ -371,8 +374,11 @@ int backup_chain_check(struct backup_chain *c)
     int code = CLI_OK;
     /* If there are several files, their combined rows must match the checksums in the last file. A single file needs no
      * such comparison, and a selected namespace has its own. */
+    const struct backup_head *head = last_head(c);
+    bool compares_sums = c->count > 1 && c->selected == 0;
+    bool has_index_sums = c->checks_indexes && head->since == 0 && head->sums_key.len > 0;
     struct backup_sums *sums =
-        c->count > 1 && c->selected == 0 ? backup_sums_new(last_head(c)->sums_key) : NULL;
+        compares_sums || has_index_sums ? backup_sums_new(head->sums_key) : NULL;
     progress_begin(&progress, c->cli->err, backup_chain_size(c));
     while (code == CLI_OK && !end) {
         code = backup_chain_interrupted(c) ? cli_fail(c->cli, CLI_INTERRUPTED, "interrupted")
@@ -382,10 +388,21 @@ int backup_chain_check(struct backup_chain *c)
         progress_update(&progress, backup_chain_bytes(c), c->rows);
     }
     progress_end(&progress);
-    if (code == CLI_OK && sums != NULL)
+    if (code == CLI_OK && compares_sums)
         code = check_sums(c, sums);
+    const struct file *last = &c->files[c->count - 1];
+    struct err e = { 0 };
+    if (code == CLI_OK && c->checks_indexes &&
+        backup_reader_check_index(last->reader, sums, &e) != ERR_OK)
+        code = backup_error(c->cli, last->name, &e);
     backup_sums_free(sums);
     return code;
+}
+
+int backup_chain_verify(struct backup_chain *c)
+{
+    c->checks_indexes = true;
+    return backup_chain_check(c);
 }
 
 bool backup_chain_is_repeatable(const struct backup_chain *c)

@@ -31,6 +31,8 @@ int backup_chain_select(struct backup_chain *c, uint32_t ns);
 /* Reads all files to their ends. If there are several, also compares their rows with the checksums in the last file.
  * Returns like backup_chain_open(). */
 int backup_chain_check(struct backup_chain *c);
+/* The same, and compares each file's index with its rows. A restore of all namespaces needs no index. */
+int backup_chain_verify(struct backup_chain *c);
 /* Opens the files and checks them with backup_chain_check(). A single file may be an incremental backup. Returns like
  * backup_chain_open(). */
 int backup_chain_open_checked(struct cli *cli, char **names, int count, struct backup_chain **ret);

@@ -10,10 +10,14 @@ int backup_run_verify(struct cli *cli, int argc, char **argv)
 {
     if (repository_is_meant(cli, argv[0]))
         return repository_run(cli, "verify", argc, argv, NULL);
-    struct backup_chain *c;
-    int code = backup_chain_open_checked(cli, argv, argc, &c);
-    if (code != CLI_OK)
+    struct backup_chain *c = NULL;
+    int code = backup_chain_open(cli, argv, argc, /* allow_incremental */ true, &c);
+    if (code == CLI_OK)
+        code = backup_chain_verify(c);
+    if (code != CLI_OK) {
+        backup_chain_close(c);
         return code;
+    }
     const struct backup_head *head = backup_chain_head(c);
     char stamp[BACKUP_TIME_MAX], since[BACKUP_TIME_MAX];
     backup_format_stamp(head->stamp, stamp);

@@ -297,7 +297,7 @@ static err_t check_rows(struct call *c)
     struct backup_chain *chain = NULL;
     c->code = backup_chain_open_sealed(c->cli, &c->in[0], &chain);
     if (c->code == CLI_OK)
-        c->code = backup_chain_check(chain);
+        c->code = c->in[1].boolean ? backup_chain_verify(chain) : backup_chain_check(chain);
     backup_chain_close(chain);
     return ERR_OK;
 }

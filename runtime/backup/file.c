@@ -45,7 +45,9 @@ struct contents {
     uint64_t rows;
     uint32_t apps_left; /* APP blocks that a reader has yet to read */
     struct arena apps;
-    struct digest_state digest; /* of all bytes so far */
+    struct digest_state digest;       /* of all bytes so far */
+    struct digest head_digest;        /* of the HEAD and APP blocks */
+    struct backup_index_entry *index; /* for each namespace, the extents of its rows so far */
 };
 
 /* Decodes the content of a HEAD block into c->head, and begins the digest of the file. Returns the format; 0: the
@@ -81,6 +83,7 @@ static uint64_t contents_begin(struct contents *c, uint64_t id, struct bytes blo
 static void contents_free(struct contents *c)
 {
     free(c->namespaces);
+    free(c->index);
     arena_free(&c->arena);
     arena_free(&c->apps);
 }
@@ -104,9 +107,16 @@ static struct digest digest_so_far(const struct contents *c)
     return digest_end(&all);
 }
 
-/* Checks and counts the rows of a block. Unless `index` is NULL, notes `block` in the entries of their namespaces. */
-static err_t count_rows(struct contents *c, struct bytes rows, struct backup_index_entry *index,
-                        struct backup_extent block, struct err *e)
+/* Call it after the HEAD and APP blocks. */
+static void begin_rows(struct contents *c)
+{
+    c->head_digest = digest_so_far(c);
+    c->index = must_calloc(c->head.namespace_count + 1, sizeof *c->index);
+}
+
+/* Checks and counts the rows of a block, and notes `block` in the index entries of their namespaces. */
+static err_t count_rows(struct contents *c, struct bytes rows, struct backup_extent block,
+                        struct err *e)
 {
     struct backup_row row;
     size_t len = rows.len;
@@ -115,8 +125,7 @@ static err_t count_rows(struct contents *c, struct bytes rows, struct backup_ind
         if (ns == NULL)
             return err_set(e, ERR_CORRUPTION,
                            "a row belongs to namespace %u, which is not in the backup", row.ns);
-        if (index != NULL)
-            backup_index_note(&index[ns - c->namespaces], block);
+        backup_index_note(&c->index[ns - c->namespaces], block);
         ns->raw += row.kind == BACKUP_RAW;
         ns->versioned += row.kind == BACKUP_VERSIONED;
         ns->deleted += row.kind == BACKUP_DELETED;
@@ -126,6 +135,12 @@ static err_t count_rows(struct contents *c, struct bytes rows, struct backup_ind
     return rows.len == 0 ? ERR_OK
                          : err_set(e, ERR_CORRUPTION, "the rows are malformed at byte %zu of %zu",
                                    len - rows.len, len);
+}
+
+static void add_sums_to_index(struct contents *c, const struct backup_sums *sums)
+{
+    for (size_t i = 0; i < c->head.namespace_count; i++)
+        c->index[i].sum = backup_sums_of_namespace(sums, c->namespaces[i].id);
 }
 
 /* ---- Messages ---- */
@@ -220,8 +235,6 @@ struct backup_writer {
     err_t (*write)(void *user, struct bytes bytes, struct err *e);
     void *user;
     struct contents contents;
-    struct digest head_digest;
-    struct backup_index_entry *index; /* an entry for each namespace */
     struct buf block;
     uint32_t number; /* of the next block */
     uint64_t bytes;  /* of the file so far */
@@ -293,31 +306,30 @@ err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct er
         rc = write_block(w, BLOCK_APP, buf_bytes(&message), e);
     }
     buf_free(&message);
-    w->head_digest = digest_so_far(&w->contents);
-    w->index = must_calloc(head->namespace_count + 1, sizeof *w->index);
-    if (rc == ERR_OK)
-        *ret = w;
-    else
+    if (rc != ERR_OK) {
         backup_writer_free(w);
-    return rc;
+        return rc;
+    }
+    begin_rows(&w->contents);
+    *ret = w;
+    return ERR_OK;
 }
 
 err_t backup_writer_compressed(struct backup_writer *w, struct bytes rows, struct buf *block,
                                struct err *e)
 {
     const struct backup_extent extent = { w->bytes, w->bytes + block->len, w->number };
-    err_t rc = count_rows(&w->contents, rows, w->index, extent, e);
+    err_t rc = count_rows(&w->contents, rows, extent, e);
     return rc == ERR_OK ? write_compressed(w, BLOCK_ROWS, rows.len, block, e) : rc;
 }
 
 /* Appends the frame with the index to w->block, which has the compressed content of END. */
 static void append_index(struct backup_writer *w, const struct backup_sums *sums)
 {
-    const struct backup_head *head = &w->contents.head;
+    struct contents *c = &w->contents;
     struct buf index = { 0 };
-    for (size_t i = 0; i < head->namespace_count; i++)
-        w->index[i].sum = backup_sums_of_namespace(sums, head->namespaces[i].id);
-    backup_index_put(&index, &w->head_digest, w->index, head->namespace_count);
+    add_sums_to_index(c, sums);
+    backup_index_put(&index, &c->head_digest, c->index, c->head.namespace_count);
     size_t len = FRAME_HEADER_BYTES + index.len + TRAILER_BYTES;
     uint8_t *at = must_have(buf_reserve(&w->block, len));
     w->block.len += len;
@@ -361,7 +373,6 @@ void backup_writer_free(struct backup_writer *w)
     if (w == NULL)
         return;
     contents_free(&w->contents);
-    free(w->index);
     buf_free(&w->block);
     free(w);
 }
@@ -535,6 +546,8 @@ static err_t read_head(struct backup_reader *r, struct err *e)
     arena_init(&r->contents.apps, (size_t)BACKUP_NAMESPACES_MAX << 20, NULL, 0);
     while (rc == ERR_OK && r->contents.apps_left > 0)
         rc = read_app(r, e);
+    if (rc == ERR_OK)
+        begin_rows(&r->contents);
     return rc;
 }
 
@@ -570,8 +583,7 @@ static err_t check_end(struct backup_reader *r, struct err *e)
         return err_set(e, ERR_CORRUPTION,
                        "the file is damaged: its last block does not match the others");
     finish_block(r);
-    buf_clear(&r->block);
-    err_t rc = read_bytes(r, 1, &got, e);
+    err_t rc = read_bytes(r, 1, &got, e); /* END stays in r->block, for its index */
     return rc != ERR_OK || got == 0
                ? rc
                : err_set(e, ERR_CORRUPTION, "there are bytes after the end of the backup");
@@ -608,6 +620,44 @@ static bool find_row_count(struct bytes end, uint32_t ns, uint64_t *ret)
     return sound;
 }
 
+static bool ends_with_trailer(struct bytes in)
+{
+    return in.len >= TRAILER_BYTES &&
+           memcmp(in.data + in.len - sizeof index_magic, index_magic, sizeof index_magic) == 0;
+}
+
+/* Finds the index in the END block `end`, whose number is `number`. False: its frame is malformed. */
+static bool find_index(struct bytes end, uint32_t number, struct bytes *ret)
+{
+    size_t message_len =
+        ZSTD_findFrameCompressedSize(end.data + HEADER_BYTES, end.len - HEADER_BYTES);
+    size_t at = HEADER_BYTES + message_len + FRAME_HEADER_BYTES;
+    if (ZSTD_isError(message_len) || end.len < at + TRAILER_BYTES)
+        return false;
+    const uint8_t *trailer = end.data + end.len - TRAILER_BYTES;
+    *ret = bytes_from(end.data + at, end.len - at - TRAILER_BYTES);
+    return load_u32(trailer) == number && load_u32(trailer + 4) == end.len;
+}
+
+err_t backup_reader_check_index(struct backup_reader *r, const struct backup_sums *sums,
+                                struct err *e)
+{
+    struct contents *c = &r->contents;
+    struct bytes index;
+    assert(r->seek == NULL);
+    if (!ends_with_trailer(buf_bytes(&r->block)))
+        return ERR_OK;
+    if (sums != NULL)
+        add_sums_to_index(c, sums);
+    return find_index(buf_bytes(&r->block), r->number - 1, &index) &&
+                   backup_index_equals(index, &c->head_digest, c->index, c->head.namespace_count,
+                                       /* with_sums */ sums != NULL)
+               ? ERR_OK
+               : err_set(e, ERR_CORRUPTION,
+                         "the file is damaged: its index does not match its rows. A restore "
+                         "without --namespace does not need the index");
+}
+
 /* Reads the END block that `trailer` describes, and takes the entry of `ns` from its index. */
 static err_t read_index(struct backup_reader *r, struct bytes trailer, uint64_t size, uint32_t ns,
                         struct err *e)
@@ -624,19 +674,15 @@ static err_t read_index(struct backup_reader *r, struct bytes trailer, uint64_t 
         rc = read_block(r, &h, e);
     if (rc != ERR_OK)
         return rc;
-    const uint8_t *content = r->block.data + HEADER_BYTES;
-    size_t message_len = ZSTD_findFrameCompressedSize(content, h.len);
+    struct bytes index;
     const struct backup_namespace *found = r->selected_namespace = find_namespace(c, ns);
-    const struct digest head = digest_so_far(c);
     size_t count = c->head.namespace_count;
-    bool sound =
-        h.kind == BLOCK_END && r->block.len == len && !ZSTD_isError(message_len) &&
-        h.len >= message_len + FRAME_HEADER_BYTES + TRAILER_BYTES &&
-        find_row_count(buf_bytes(&r->content), ns, &r->selected_rows) &&
-        backup_index_find(bytes_from(content + message_len + FRAME_HEADER_BYTES,
-                                     h.len - message_len - FRAME_HEADER_BYTES - TRAILER_BYTES),
-                          &head, count, found != NULL ? (size_t)(found - c->namespaces) : count,
-                          r->bytes, &r->selected);
+    bool sound = h.kind == BLOCK_END && r->block.len == len &&
+                 find_index(buf_bytes(&r->block), r->number, &index) &&
+                 find_row_count(buf_bytes(&r->content), ns, &r->selected_rows) &&
+                 backup_index_find(index, &c->head_digest, count,
+                                   found != NULL ? (size_t)(found - c->namespaces) : count,
+                                   r->bytes, &r->selected);
     return sound
                ? ERR_OK
                : err_set(e, ERR_CORRUPTION,
@@ -658,7 +704,7 @@ err_t backup_reader_select(struct backup_reader *r, uint32_t ns,
         rc = read_bytes(r, TRAILER_BYTES, &got, e);
     if (rc != ERR_OK)
         return rc;
-    if (got < TRAILER_BYTES || memcmp(r->block.data + 8, index_magic, sizeof index_magic) != 0) {
+    if (!ends_with_trailer(buf_bytes(&r->block))) {
         *ret = (struct backup_selection){ .bytes = size };
         return seek(r->user, head_bytes, e);
     }
@@ -677,13 +723,13 @@ err_t backup_reader_select(struct backup_reader *r, uint32_t ns,
 /* Returns the rows of the block that was read. */
 static err_t take_rows(struct backup_reader *r, struct bytes *rows, struct err *e)
 {
+    const struct backup_extent block = { r->bytes, r->bytes + r->block.len, r->number };
     finish_block(r);
     *rows = buf_bytes(&r->content);
-    return count_rows(&r->contents, *rows, /* index */ NULL, (struct backup_extent){ 0 }, e);
+    return count_rows(&r->contents, *rows, block, e);
 }
 
-/* A reader of the whole file checks the numbers in END, but not the index. So an index that leaves out rows, and has
- * the checksum of the others, shows only here. */
+/* Notices an index that leaves out rows, and has the checksum of the others. */
 static err_t check_selected_rows(const struct backup_reader *r, struct err *e)
 {
     const struct backup_namespace *ns = r->selected_namespace;

@@ -124,6 +124,11 @@ MUST_USE err_t backup_reader_select(struct backup_reader *r, uint32_t ns,
  * ERR_CORRUPTION: it is damaged. After an error nothing of the file may be used. */
 MUST_USE err_t backup_reader_rows(struct backup_reader *r, struct bytes *rows, bool *end,
                                   struct err *e);
+/* Compares the index, if the file has one, with the blocks that were read. Call it only after backup_reader_rows() has
+ * set `*end`, and without backup_reader_select(). `sums`: of all rows that the cluster had; NULL: they are not known.
+ * After ERR_CORRUPTION the rows may still be used. */
+MUST_USE err_t backup_reader_check_index(struct backup_reader *r, const struct backup_sums *sums,
+                                         struct err *e);
 /* Returns the stored checksums of all rows of the cluster. Call it only after backup_reader_rows() has set `*end`.
  * Empty: the backup has format 1, which has no checksums, or the reader has skipped them. */
 struct bytes backup_reader_sums(const struct backup_reader *r);

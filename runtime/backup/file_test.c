@@ -418,6 +418,45 @@ TEST(backup_file_index_shows_changes_that_have_a_right_crc)
     buf_free(&file);
 }
 
+/* Reads the whole file, and compares its index with its rows. Returns the first error. */
+static err_t verify(const struct buf *file, bool with_sums)
+{
+    struct source source = { .left = buf_bytes(file) };
+    struct backup_reader *r = NULL;
+    struct backup_sums *sums = backup_sums_new(BYTES("0123456789abcdef"));
+    struct err e = { 0 };
+    struct bytes rows;
+    bool end = false;
+    err_t rc = backup_reader_new(read_from, &source, &r, &e);
+    while (rc == ERR_OK && (rc = backup_reader_rows(r, &rows, &end, &e)) == ERR_OK && !end)
+        backup_sums_add(sums, rows);
+    CHECK_OK(rc, e); /* the rows do not depend on the index */
+    rc = backup_reader_check_index(r, with_sums ? sums : NULL, &e);
+    backup_reader_free(r);
+    backup_sums_free(sums);
+    return rc;
+}
+
+TEST(backup_file_index_is_compared_with_the_rows)
+{
+    enum { SECOND_ENTRY = 17 + 20, ENTRIES = 17 + 2 * 20 + SECOND_ENTRY, TRAILER_BYTES = 16 };
+    size_t ends[5];
+    struct buf file = make_blocks("171", ends);
+    size_t first = file.len - TRAILER_BYTES - ENTRIES,
+           second = file.len - TRAILER_BYTES - SECOND_ENTRY;
+    CHECK_EQ(verify(&file, /* with_sums */ true), ERR_OK);
+    for (size_t i = first - DIGEST_SIZE; i < file.len - strlen("FKBINDEX"); i++) {
+        bool is_in_sum = i - first < BACKUP_SUM_SIZE || i - second < BACKUP_SUM_SIZE;
+        file.data[i] ^= 1;
+        repair_crc(&file, ends[4], file.len);
+        CHECK_EQ(verify(&file, /* with_sums */ is_in_sum), ERR_CORRUPTION);
+        if (i == first)
+            CHECK_EQ(verify(&file, /* with_sums */ false), ERR_OK);
+        file.data[i] ^= 1;
+    }
+    buf_free(&file);
+}
+
 TEST(backup_file_without_an_index_is_read_whole)
 {
     size_t ends[5];
@@ -429,6 +468,7 @@ TEST(backup_file_without_an_index_is_read_whole)
     repair_crc(&file, ends[4], file.len);
     struct selected s = read_namespace(&file, 7);
     CHECK(s.rc == ERR_OK && !s.has_index && s.blocks == 3);
+    CHECK_EQ(verify(&file, /* with_sums */ true), ERR_OK);
     file.len--;
     CHECK_EQ(read_namespace(&file, 7).rc, ERR_DATA_LOSS);
     buf_free(&file);

@@ -47,17 +47,43 @@ static bool take_entry(struct bytes *in, uint64_t end, struct backup_index_entry
     return true;
 }
 
+static bool take_head(struct bytes *in, const struct digest *head)
+{
+    struct bytes digest;
+    return take_bytes(in, sizeof head->bytes, &digest) &&
+           memcmp(digest.data, head->bytes, sizeof head->bytes) == 0;
+}
+
 bool backup_index_find(struct bytes in, const struct digest *head, size_t count, size_t wanted,
                        uint64_t end, struct backup_index_entry *ret)
 {
     struct backup_index_entry found = { 0 }, other;
-    struct bytes digest;
-    bool sound = take_bytes(&in, sizeof head->bytes, &digest) &&
-                 memcmp(digest.data, head->bytes, sizeof head->bytes) == 0;
+    bool sound = take_head(&in, head);
     for (size_t i = 0; sound && i < count; i++)
         sound = take_entry(&in, end, i == wanted ? &found : &other);
     if (!sound || in.len > 0)
         return false;
     *ret = found;
     return true;
+}
+
+static bool has_same_extents(const struct backup_index_entry *a, const struct backup_index_entry *b)
+{
+    bool same = a->count == b->count;
+    for (size_t i = 0; same && i < a->count; i++)
+        same = a->extents[i].offset == b->extents[i].offset &&
+               a->extents[i].end == b->extents[i].end &&
+               a->extents[i].number == b->extents[i].number;
+    return same;
+}
+
+bool backup_index_equals(struct bytes in, const struct digest *head,
+                         const struct backup_index_entry *entries, size_t count, bool with_sums)
+{
+    struct backup_index_entry stored;
+    bool same = take_head(&in, head);
+    for (size_t i = 0; same && i < count; i++)
+        same = take_entry(&in, UINT64_MAX, &stored) && has_same_extents(&stored, &entries[i]) &&
+               (!with_sums || memcmp(&stored.sum, &entries[i].sum, sizeof stored.sum) == 0);
+    return same && in.len == 0;
 }

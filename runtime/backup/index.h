@@ -34,3 +34,6 @@ void backup_index_put(struct buf *ret, const struct digest *head,
  * malformed, belongs to another head, or has an extent beyond the offset `end`. */
 MUST_USE bool backup_index_find(struct bytes in, const struct digest *head, size_t count,
                                 size_t wanted, uint64_t end, struct backup_index_entry *ret);
+/* Returns true if `in` is the index of these entries. Without `with_sums`, their checksums are not compared. */
+bool backup_index_equals(struct bytes in, const struct digest *head,
+                         const struct backup_index_entry *entries, size_t count, bool with_sums);

@@ -48,6 +48,8 @@ until_does "$f" namespace create late
 until_does "$f" -n late kv put k v
 run 0 "$f" backup create "$tmp/next" --since "$tmp/full"
 run 0 "$f" backup run "$tmp/vault" --key "$tmp/keys/backup.key"
+cp "$tmp/full" "$tmp/intact"
+run 0 "$f" backup verify "$tmp/intact" "$tmp/next"
 spoil "$tmp/full" 1000000
 restores small "$tmp/full" "$tmp/next"
 restores late "$tmp/full" "$tmp/next"
@@ -78,8 +80,17 @@ EOF
 case_of 'a wrong checksum of the namespace, in a block whose CRC is right'
 forge "$tmp/next" 'data[entry] ^= 1'
 run 1 "$f" restore "$tmp/full" "$tmp/next" --namespace late --as never && errs 'do not match their checksum'
+run 1 "$f" backup verify "$tmp/intact" "$tmp/next" && errs 'its index does not match'
 
 case_of 'an index that calls the namespace empty'
 forge "$tmp/next" 'data[entry:-16] = bytes(17)'
 run 1 "$f" restore "$tmp/full" "$tmp/next" --namespace late --as never && errs 'its index leads to 0 of the 1 rows'
+run 1 "$f" backup verify "$tmp/next" && errs 'its index does not match'
+
+case_of 'a wrong index in a full backup fails only the commands that use it'
+run 0 "$f" backup create "$tmp/last"
+run 0 "$f" backup verify "$tmp/last"
+forge "$tmp/last" 'data[entry] ^= 1'
+run 1 "$f" backup verify "$tmp/last" && errs 'its index does not match'
+run 0 "$f" backup create "$tmp/later" --since "$tmp/last"
 finish

@@ -172,7 +172,7 @@ function actions.verify(given)
       contents.warn_of(backup)
       if backup.is_unknown then unknown = unknown + 1 else bad = bad + 1 end
     else
-      if repo.keys.secret and not is_base[backup] then native.check_rows(repo:streams_of(backup)) end
+      if repo.keys.secret and not is_base[backup] then native.check_rows(repo:streams_of(backup), --[[ with_indexes ]] true) end
       is_base[backup.base or backup] = true
     end
   end

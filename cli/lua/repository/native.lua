@@ -28,7 +28,7 @@ local cli = require 'cli'
 ---@field write_stream fun(stream: table, bytes: string): repository.Stream  streams are described in sealed.h
 ---@field read_stream fun(stream: table): string
 ---@field digest_stream fun(stream: table): { digest: string, parts: string[] }
----@field check_rows fun(chain: table[])
+---@field check_rows fun(chain: table[], with_indexes: boolean)
 ---@field create fun(folder: string, order: table): table  backup_create_sealed()
 ---@field read_head fun(chain: table[]): repository.Head
 ---@field open_backup fun(files: string[], for_rows: boolean, namespace: string): restore.Backup  checks them; '': all namespaces

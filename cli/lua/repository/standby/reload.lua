@@ -54,7 +54,7 @@ local function begin(s, backup, streams)
   local new = replica.new(s.token, token.random_hex(8), settings.of_backup(head), is_beside)
   protection.learn_backup(s, backup, head, s.token.state.backup and changes.is_rolled_back(s.token.state, backup))
   if not is_beside then
-    native.check_rows(streams) -- the old one may still be mended
+    native.check_rows(streams, --[[ with_indexes ]] false) -- the old one may still be mended
     s.token:commit { phase = 'loading', generation = '', backup = false, marks = at.marks }
     s.replica = replica.new(s.token, '', {})
   end
@@ -63,7 +63,7 @@ local function begin(s, backup, streams)
   local free = room.check_disks(0)
   if s.filled and posix.now() < s.filled.at + s.filled.wait_ms and free <= s.filled.free * MORE_ROOM then room.fail(s.filled.problem) end
   cli.warn('loading the backup of %s%s', native.print_time(backup.time_ms), is_beside and ', beside the old data' or '')
-  if is_beside then native.check_rows(streams) end
+  if is_beside then native.check_rows(streams, --[[ with_indexes ]] false) end
   return { at = at, replica = new, free = free, began_at = posix.now() }
 end
 
