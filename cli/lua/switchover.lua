@@ -154,7 +154,8 @@ local function is_any_store_stopped()
   return false
 end
 
---- The command `backup resume-writes`.
+--- The command `backup resume-writes`. Its request names the stop: if it arrives after the command has failed, it must not end a
+--- later stop, after which a standby may have been promoted.
 ---@param given { not_promoted: boolean? }
 function switchover.resume(given)
   if not given.not_promoted and not cli.is_interactive() then
@@ -163,7 +164,9 @@ function switchover.resume(given)
     local question = 'If a standby was promoted, both clusters will take writes. Are you sure that no standby of %s was promoted?'
     require('history').ask(question:format(cli.endpoint), 'nothing was changed')
   end
-  local was_stopped = cli.call('backup.resume_writes', { not_promoted = true }).was_stopped
+  local arguments = { not_promoted = true, stop = u64(cli.call('backup.read_barrier').stop) }
+  if cli.lacks('backup.resume_writes', 'stop') then arguments.stop = nil end -- as on a node of release 0.7
+  local was_stopped = cli.call('backup.resume_writes', arguments).was_stopped
   local deadline = posix.now() + SPREAD_MS
   while is_any_store_stopped() and posix.now() < deadline do cli.sleep(POLL_MS) end
   cli.warn(was_stopped and 'writes are resumed' or 'writes were not stopped')

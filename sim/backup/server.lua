@@ -88,7 +88,10 @@ server['backup.stop_writes'] = function(c)
   return { stop = c.disk.stop }
 end
 
-server['backup.resume_writes'] = function(c)
+function server.help(_, given) return given.verb and { arguments = { { name = 'stop' } } } or { { verb = 'backup.resume_writes' } } end
+
+server['backup.resume_writes'] = function(c, arguments)
+  if c.disk.stop and u64(c.disk.stop) ~= u64(arguments.stop) then return nil, 'writes were stopped again meanwhile' end
   c.disk.stop = nil
   return { was_stopped = true }
 end

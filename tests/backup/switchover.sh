@@ -173,6 +173,7 @@ run 1 "$f" restore "$tmp/stopped" --namespace carts --as carts-old && errs 'noth
 case_of 'to resume needs a confirmation, and then time catches up'
 run 2 "$f" backup resume-writes && errs --not-promoted
 run 1 "$f" admin backup.resume_writes && errs 'both clusters'
+run 1 "$f" admin backup.resume_writes not_promoted=true stop=1 && errs 'stopped again meanwhile'
 run 0 "$f" backup resume-writes --not-promoted && errs 'are resumed'
 run 0 "$f" backup resume-writes --not-promoted && errs 'were not stopped'
 until_does eval "! '$f' kv get -n shop brief"

@@ -4,6 +4,8 @@
 
 local ask_stores = require 'lib.ask_stores'
 
+local NOT_PROMOTED = 'confirms that no standby of this cluster was promoted'
+
 ---@param host kv.Host
 ---@return table
 local function read_barrier(_, host)
@@ -11,14 +13,14 @@ local function read_barrier(_, host)
   return { stores = answers, missing = missing, stop = host.call('writes.stopped').stop }
 end
 
----@param arguments { not_promoted: boolean? }
+---@param arguments { not_promoted: boolean?, stop: any }
 ---@param host kv.Host
 ---@return table
 local function resume_writes(arguments, host)
   if not arguments.not_promoted then
     error('INVALID_ARGUMENT: if a standby was promoted, both clusters would take writes: confirm with not_promoted=true that none was', 0)
   end
-  local stop = host.call('writes.stopped').stop
+  local stop = arguments.stop or host.call('writes.stopped').stop
   if u64(stop) ~= u64(0) then host.call('writes.resume', { stop = stop }) end
   return { was_stopped = u64(stop) ~= u64(0) }
 end
@@ -46,7 +48,10 @@ store or repository. Writes stay stopped then, and after Ctrl-C too. The command
   },
   {
     name = 'backup.resume_writes', request = 'writes.resume', doc = 'Undoes a stop of writes.', run = resume_writes,
-    args = { { name = 'not_promoted', type = 'boolean', doc = 'confirms that no standby of this cluster was promoted' } },
+    args = {
+      { name = 'not_promoted', type = 'boolean', doc = NOT_PROMOTED },
+      { name = 'stop', type = 'u64', doc = 'ends only the stop with this stamp, as backup.stop_writes returns it (default: any)' },
+    },
     example = 'backup.resume_writes not_promoted=true',
     command = {
       summary = 'undo `backup stop-writes`, if no standby was promoted', formats = false,
@@ -54,6 +59,7 @@ store or repository. Writes stay stopped then, and after Ctrl-C too. The command
 If a standby was promoted, both clusters would take writes, and their data could never be merged. This cluster cannot know that,
 so the command asks, or needs --not-promoted. Timers, expiry and ends of leases that have become due happen at once.
 ]],
+      options = { { name = 'not-promoted', doc = NOT_PROMOTED } },
       examples = { 'flotilla backup resume-writes --not-promoted' },
       run = function(_, given) return require('switchover').resume(given) end,
     },

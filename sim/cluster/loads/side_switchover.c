@@ -8,6 +8,7 @@
  * 2. No plain write that is sent then is acknowledged, and no store gets a pending eventual write.
  * 3. Every running store has the stop, also just after a start, unless it has lost its file STORES.
  * 4. If the command succeeds, its time is above the barrier, and the repository has reached that time.
+ * 5. The request of an earlier `backup resume-writes` may arrive again, and changes nothing.
  *
  * After the faults a last stop must succeed, and a standby is promoted with its time. */
 #include "side_int.h"
@@ -16,7 +17,10 @@
 #include <limits.h>
 
 #include "base/hlc.h"
+#include "base/must.h"
+#include "base/pb.h"
 #include "base/u64.h"
+#include "fields/adminpb.h"
 #include "pd/metadata.h"
 #include "sim_invariants/invariants.h"
 #include "site.h"
@@ -26,19 +30,19 @@ enum { HOLD_MS = 1000 };
 
 struct switchover {
     struct side_load load;
-    enum { WRITING, STOPPING, CONFIRMED, RESUMED_LATE, RESUMING } state;
+    enum { WRITING, STOPPING, CONFIRMED, RESUMING } state;
     struct sim_program *program; /* NULL: none runs */
     uint64_t until;              /* true time at which the state ends */
     uint64_t stop, barrier;
     uint64_t closed;    /* the highest stamp with which a store has first confirmed the stop */
     unsigned confirmed; /* a bit for each of these stores */
     bool waits_for_lock,
-        is_held; /* the command is to wait before its request to stop; it does so now */
-    bool may_resume_late;
+        is_held;      /* the command is to wait before its request to stop; it does so now */
     bool is_last;     /* the faults have ended */
     uint64_t version; /* the highest that a transaction or call has written */
     uint64_t locks;   /* how often a replica has applied a lock without a commit */
     uint64_t confirmed_at;
+    struct buf late; /* JSON: the arguments of the last backup.resume_writes that has succeeded */
     uint64_t printed_ms; /* the last time that the command has printed, and its text */
     char printed[40];
     bool has_succeeded;                     /* with that time, and the stop is still in force */
@@ -61,22 +65,6 @@ void side_loads_add_switchover(struct side_loads *s)
 
 /* ---- Checks ---- */
 
-static bool has_forgotten_stop(const struct switchover *s, unsigned node)
-{
-    struct node *n = sim_cluster_node(s->load.cluster, node);
-    return n != NULL && node_metadata(n)->version != 0 &&
-           pd_paused_find(&node_metadata(n)->paused, PD_PAUSED_WRITES).still_at != s->stop;
-}
-
-/* The request of a `backup resume-writes` that has failed may arrive late, and end a later stop. */
-static bool is_stop_in_force(struct switchover *s)
-{
-    for (unsigned i = 0; i < sim_cluster_config(s->load.cluster)->nodes; i++)
-        if (s->state == CONFIRMED && s->may_resume_late && has_forgotten_stop(s, i))
-            s->state = RESUMED_LATE;
-    return s->state == CONFIRMED;
-}
-
 /* FINISH may follow the barrier, but not the lock that has chosen its version. A DECIDE is not among these changes. */
 void side_switchover_apply(struct side_load *load, const struct txn_change *change)
 {
@@ -92,7 +80,7 @@ void side_switchover_note_ok(struct side_load *load, uint16_t method, uint64_t s
     struct switchover *s = switchover_of(load);
     bool writes = method == NET_RAW_PUT || method == NET_RAW_DELETE || method == NET_CAS ||
                   method == NET_CAS_DELETE || method == NET_BATCH;
-    if (writes && is_stop_in_force(s) && sent_at > s->confirmed_at)
+    if (writes && s->state == CONFIRMED && sent_at > s->confirmed_at)
         side_fail(load, "method 0x%04x is acknowledged while writes are stopped", method);
 }
 
@@ -117,7 +105,7 @@ static void check(struct switchover *s)
         struct node *n = sim_cluster_node(load->cluster, i);
         if (n == NULL || node_metadata(n)->version == 0)
             continue;
-        if (has_forgotten_stop(s, i))
+        if (pd_paused_find(&node_metadata(n)->paused, PD_PAUSED_WRITES).still_at != s->stop)
             side_fail(load, "n%u has forgotten the stop that it has confirmed", i + 1);
         /* a restart makes writes of the journal pending again */
         if (starts_of(n) == s->opened[i] && node_pending_writes(n) > 0)
@@ -148,6 +136,20 @@ static void take_answer(struct switchover *s, const struct value *answer)
     s->opened[i] = n != NULL && node_pending_writes(n) == 0 ? starts_of(n) : 0;
 }
 
+static void ignore(struct side_load *, size_t, err_t, struct bytes)
+{
+}
+
+static void resume_late(struct switchover *s)
+{
+    struct buf body = { 0 };
+    if (s->late.len == 0 || s->load.running > 0)
+        return;
+    pb_append_bytes(&body, PB_ADMIN_REQUEST_VERB, BYTES("backup.resume_writes"));
+    pb_append_bytes(&body, PB_ADMIN_REQUEST_ARGUMENTS, buf_bytes(&s->late));
+    side_send(&s->load, side_random_node(&s->load), NET_ADMIN, &body, /* item */ 0, ignore);
+}
+
 static void before(struct sim_program *p, struct sim_step step)
 {
     struct switchover *s = p->user;
@@ -162,6 +164,7 @@ static void before(struct sim_program *p, struct sim_step step)
         s->confirmed_at = sim_cluster_now(s->load.cluster);
         s->load.checked++;
         enter(s, CONFIRMED, s->load.all->is_short ? 3 * SECOND : 15 * SECOND);
+        resume_late(s);
     }
 }
 
@@ -176,6 +179,9 @@ static void after(struct sim_program *p, struct sim_step step, const struct valu
         s->barrier = 0;
         for (size_t i = 0; i < stores->count; i++)
             take_answer(s, &stores->items[i]);
+    } else if (sim_step_is(step, "backup.resume_writes")) {
+        buf_clear(&s->late);
+        must(value_to_json(step.in, /* pretty */ false, &s->late));
     } else if (sim_step_is(step, "print_time")) {
         s->printed_ms = value_get_u64(step.in, "ms", 0);
         snprintf(s->printed, sizeof s->printed, "%.*s", (int)result->bytes.len,
@@ -222,19 +228,16 @@ static void take_exit(struct switchover *s, int code)
     s->program = NULL;
     if (s->state == RESUMING && code == 0) {
         enter(s, WRITING, s->load.all->is_short ? 2 * SECOND : 20 * SECOND);
-    } else if (s->state == RESUMING) {
-        s->may_resume_late = true;
-        s->until = sim_cluster_now(s->load.cluster) + 500 * MS;
     } else if (code == 0) {
         check_success(s);
-    } else if (s->state == STOPPING) {
+    } else if (s->state != CONFIRMED) {
         s->until = sim_cluster_now(s->load.cluster) + 500 * MS;
     }
 }
 
 static void step(struct switchover *s)
 {
-    if (is_stop_in_force(s))
+    if (s->state == CONFIRMED)
         check(s);
     if (s->program != NULL && !sim_program_runs(s->program))
         take_exit(s, s->program->code);
@@ -315,7 +318,7 @@ void side_loads_resume_writes(struct side_loads *all)
     s->is_last = true;
     s->has_succeeded = false;
     for (uint64_t until = sim_cluster_now(c) + 300 * SECOND;
-         !(s->has_succeeded && is_stop_in_force(s)) && goes_on(s, until);)
+         !s->has_succeeded && goes_on(s, until);)
         act(&s->load);
     if (side_loads_error(all) == NULL)
         side_changes_switch_over(all, s->printed, hlc_pack(s->printed_ms, 0));
@@ -326,5 +329,10 @@ void side_loads_resume_writes(struct side_loads *all)
     sim_cluster_run(c, 3 * SECOND); /* until all nodes know */
 }
 
+static void free_switchover(struct side_load *load)
+{
+    buf_free(&switchover_of(load)->late);
+}
+
 const struct side_ops side_switchover = { sizeof(struct switchover), .pause_ns = 10 * MS,
-                                          .act = act };
+                                          .overlaps = true, .act = act, .free = free_switchover };
