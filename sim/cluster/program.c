@@ -9,7 +9,7 @@
 #include "base/fiber.h"
 #include "base/must.h"
 #include "base/u64.h"
-#include "client/client_int.h"
+#include "net/frame.h"
 
 extern const struct embedded_file sim_program_scripts[];
 extern const size_t sim_program_scripts_count;
@@ -86,8 +86,18 @@ static void client_wait(struct client_host *h, int timeout_ms)
     pause_for(program_of_client(h), timeout_ms < 0 ? 1000 : (uint64_t)timeout_ms);
 }
 
-static ssize_t send_nothing(struct client_host *, int, const struct iovec *, size_t)
+static ssize_t send_unless_killed(struct client_host *h, int socket, const struct iovec *iov,
+                                  size_t n)
 {
+    struct sim_program *p = program_of_client(h);
+    struct net_frame frame;
+    size_t size;
+    for (size_t i = 0; i < n && p->watcher->sending != NULL && !p->is_killed; i++)
+        if (net_frame_decode(bytes_from(iov[i].iov_base, iov[i].iov_len), NET_FRAME_MAX, &frame,
+                             &size) == ERR_OK)
+            p->watcher->sending(p, frame.method, frame.body);
+    if (!p->is_killed)
+        return p->send(h, socket, iov, n);
     errno = ECONNRESET;
     return -1;
 }
@@ -95,15 +105,6 @@ static ssize_t send_nothing(struct client_host *, int, const struct iovec *, siz
 static int refuse_connection(struct client_host *, int)
 {
     return ECONNREFUSED;
-}
-
-static void attempted(struct sim_library *l, const struct client_op *op,
-                      const struct client_reply *reply)
-{
-    struct sim_program *p = program_of_client(&l->host);
-    if (reply != NULL && p->watcher->answered != NULL)
-        p->watcher->answered(p, op->method,
-                             client_op_body_bytes((struct client_op *)(uintptr_t)op));
 }
 
 static int connect_to_cluster(struct program_host *h, const struct flotilla_options *options,
@@ -209,7 +210,8 @@ struct sim_program *sim_program_spawn(struct sim_runner *r, const struct sim_wat
     sim_library_init(&p->library, sim_cluster_client_env(r->cluster, 0));
     p->library.host.now = client_clock;
     p->library.host.wait = client_wait;
-    p->library.attempted = attempted;
+    p->send = p->library.host.send;
+    p->library.host.send = send_unless_killed;
     p->library.timer.fire = resume;
     fiber_assign(p->fiber, run_main, p);
     sim_library_wake(&p->library);
@@ -262,7 +264,6 @@ void sim_program_kill(struct sim_program *p)
         return;
     p->is_killed = true;
     p->host.interrupted = 1;
-    p->library.host.send = send_nothing;
     p->library.host.connect_error = refuse_connection;
     if (!p->is_on_cpu)
         resume(&p->library.timer);

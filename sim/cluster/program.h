@@ -33,7 +33,8 @@ struct sim_watcher {
     /* Answers the primitive `simulator`. */
     void (*answer)(struct sim_program *p, const struct value *in, struct value *ret);
     void (*written)(struct sim_program *p, const char *path);
-    void (*answered)(struct sim_program *p, uint16_t method, struct bytes request);
+    /* Before the first byte of a request is sent. If it kills the process, the request never arrives. */
+    void (*sending)(struct sim_program *p, uint16_t method, struct bytes request);
 };
 
 /* Starts the processes for one cluster. The owner sets the first fields, and zeroes the others. */
@@ -61,6 +62,8 @@ struct sim_program {
     /* private */
     struct program_host host;
     struct sim_library library;
+    ssize_t (*send)(struct client_host *h, int socket, const struct iovec *iov,
+                    size_t n); /* of that */
     const struct sim_watcher *watcher;
     struct fiber *fiber;
     unsigned id;

@@ -166,6 +166,8 @@ static void take_file(struct changes *c, const struct value *file)
     if (start != chain->start) {
         sim_cluster_trace(c->load.cluster, "changes",
                           "after %" PRIu64 ", a chain begins at %" PRIu64, chain->reach, start);
+        if (start > c->reported) /* so check_report() has judged the gap */
+            side_fail(&c->load, "a chain begins at %" PRIu64 " without a report", start);
         all->continuous.gaps += chain->start != 0;
         chain_check(chain);
         chain_clear(chain);

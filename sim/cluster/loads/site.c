@@ -8,7 +8,7 @@
 #include "model/restore_mark.h"
 #include "sim_cluster/replicas.h"
 
-enum { DEFAULT_NS = 1, FAILURES_MAX = 3, KILL_STEPS = 600 };
+enum { DEFAULT_NS = 1, FAILURES_MAX = 3, KILL_STEPS = 600, UNSENT_ONE_IN = 8 };
 static const uint64_t complete_timeout_ns = 240 * SECOND;
 
 static uint64_t now_of(const struct site *s)
@@ -83,15 +83,22 @@ static void after(struct sim_program *p, struct sim_step step, const struct valu
         note_record(s, step.in);
 }
 
-static void answered(struct sim_program *p, uint16_t method, struct bytes request)
+/* Keeps a sample of the requests for rows, and kills the command just before it sends some others. Only the fencing
+ * token can refuse those, because no region has a record of them. */
+static void sending(struct sim_program *p, uint16_t method, struct bytes request)
 {
     struct site *s = p->user;
     if (method != NET_RESTORE_ROWS)
         return;
-    uint64_t place =
-        s->requests < SITE_LATE_MAX ? s->requests : prng_below(&s->load.prng, s->requests);
-    s->requests++;
-    if (place < SITE_LATE_MAX) {
+    if (has_faults(s) && s->unsent < SITE_UNSENT_MAX &&
+        prng_chance(&s->load.prng, 1, UNSENT_ONE_IN)) {
+        must_append(&s->late[SITE_SENT_MAX + s->unsent++], request);
+        sim_program_kill(p);
+        return;
+    }
+    uint64_t place = s->sent < SITE_SENT_MAX ? s->sent : prng_below(&s->load.prng, s->sent);
+    s->sent++;
+    if (place < SITE_SENT_MAX) {
         buf_clear(&s->late[place]);
         must_append(&s->late[place], request);
     }
@@ -179,7 +186,7 @@ static void supervise(struct site *s)
 {
     static const struct sim_watcher watcher = { .before = before,
                                                 .after = after,
-                                                .answered = answered };
+                                                .sending = sending };
     struct sim_program *p = s->program;
     if (sim_program_runs(p) || (p != NULL && p->code == 0 && s->state == SITE_ENDING) ||
         now_of(s) < s->start_at || now_of(s) >= s->restarts_until)

@@ -7,7 +7,7 @@
  * Its nodes crash, its regions split, merge and move, its PD leader changes, and the command is killed and run again.
  *
  * 1. Under their final names, the namespaces have exactly the rows of the stamp that the command claims.
- * 2. A standby serves none of them before, and old requests that arrive again change nothing.
+ * 2. A standby serves none of them before, and old requests that arrive late or again change nothing.
  * 3. A standby that could be promoted once can be promoted without its repository, and never goes back. */
 #pragma once
 
@@ -17,7 +17,7 @@
 #define SITE_REPOSITORY  SIM_PROGRAM_ROOT "repository"
 #define SITE_RESTORE_KEY SIM_PROGRAM_ROOT "restore.key"
 
-enum { SITE_LATE_MAX = 4 };
+enum { SITE_SENT_MAX = 4, SITE_UNSENT_MAX = 2, SITE_LATE_MAX = SITE_SENT_MAX + SITE_UNSENT_MAX };
 
 struct site {
     uint64_t stamp;                        /* of its rows, as the command says; 0: it has none */
@@ -35,8 +35,8 @@ struct site {
     enum { SITE_FILLING, SITE_HELD, SITE_ENDING } state;
     uint32_t
         ids[SIDE_NS_LAST + 1]; /* that the namespaces of the first cluster have here; 0: none */
-    struct buf late[SITE_LATE_MAX]; /* requests that were answered */
-    uint64_t requests;
+    struct buf late[SITE_LATE_MAX]; /* requests that were sent, and then those that were not */
+    uint64_t sent, unsent;
 };
 
 /* Starts the cluster, at the time of the chain's cluster. */
