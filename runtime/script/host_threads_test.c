@@ -222,6 +222,11 @@ TEST(threads_deadline_promises_no_effect_only_if_the_statement_has_sent_no_chang
     wait_until(f, &changed.received);
     CHECK_EQ(changed.rc, ERR_UNDETERMINED);
     CHECK_CONTAINS(changed.text, "already sent changes");
+    read = (struct answer){ 0 };
+    script_session_eval(s, BYTES("host.call 'status' host.sleep(1e6)"), NULL, /* budget_ms */ 50,
+                        on_eval, &read);
+    wait_until(f, &read.received);
+    CHECK_EQ(read.rc, ERR_DEADLINE_EXCEEDED);
     changed = (struct answer){ 0 };
     script_session_eval(
         s, BYTES("host.call 'net.cut' local t = {} for i = 1, 1e9 do t[i] = {} end"), NULL,
@@ -229,11 +234,6 @@ TEST(threads_deadline_promises_no_effect_only_if_the_statement_has_sent_no_chang
     wait_until(f, &changed.received);
     CHECK_EQ(changed.rc, ERR_UNDETERMINED);
     CHECK_CONTAINS(changed.text, "memory");
-    read = (struct answer){ 0 };
-    script_session_eval(s, BYTES("host.call 'status' host.sleep(1e6)"), NULL, /* budget_ms */ 50,
-                        on_eval, &read);
-    wait_until(f, &read.received);
-    CHECK_EQ(read.rc, ERR_DEADLINE_EXCEEDED);
     script_session_close(s);
     close_host(f);
 }
