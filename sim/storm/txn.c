@@ -330,11 +330,11 @@ static void choose_keys(struct storm_txns *t)
 {
     struct storm *s = t->storm;
     /* the locks of calls would slow a race down */
-    uint64_t percent = storm_random(s, s->draw.txn.callers > 0 ? 54 : 0, 99);
-    enum sim_txn_habit habit = percent < 40   ? SIM_TXN_GUESSES
-                               : percent < 60 ? SIM_TXN_SKEW
-                               : percent < 72 ? SIM_TXN_LEASES
-                                              : SIM_TXN_MIXED;
+    uint64_t percent = storm_random(s, s->draw.txn.callers > 0 ? 60 : 0, 99);
+    enum sim_txn_habit habit = storm_chance(s, 30 * PERCENT) ? SIM_TXN_SKEW
+                               : percent < 50                ? SIM_TXN_GUESSES
+                               : percent < 68                ? SIM_TXN_LEASES
+                                                             : SIM_TXN_MIXED;
     s->is_race = habit != SIM_TXN_MIXED;
     t->focus_until_ns =
         storm_now(s) + storm_random_scaled(s, 200 * MS, s->is_race ? SECOND : 4 * SECOND);
@@ -343,7 +343,8 @@ static void choose_keys(struct storm_txns *t)
     set_net(s, (uint32_t)storm_random_scaled(s, s->is_race ? 50000 : 1000,
                                              s->is_race ? 200000 : 50000));
     bool all_pause = !s->is_race && storm_chance(s, 10 * PERCENT);
-    bool callers_pause = all_pause || storm_chance(s, 15 * PERCENT); /* they have no focus */
+    bool callers_pause = /* they have no focus */
+        all_pause || habit == SIM_TXN_SKEW || storm_chance(s, 15 * PERCENT);
     for (unsigned i = 0; i < SIM_TXN_CLIENTS_MAX; i++) {
         t->wake_ns[i] = all_pause ? t->focus_until_ns : t->wake_ns[i];
         t->caller_wake_ns[i] = callers_pause ? t->focus_until_ns : t->caller_wake_ns[i];
