@@ -679,13 +679,18 @@ static void divide_ops(struct attempt *a, const struct txn_request *r)
     }
 }
 
+static void note_now(struct txn_commit *c)
+{
+    uint64_t now = region_hlc_certain(c->txn->node->regions);
+    c->newest = now > c->newest ? now : c->newest;
+}
+
 /* The locks' time begins here. */
 static void pin(struct attempt *a)
 {
     struct txn_commit *c = a->commit;
-    uint64_t now = region_hlc_certain(c->txn->node->regions);
     enter(a, PINNING);
-    c->newest = now > c->newest ? now : c->newest;
+    note_now(c);
     a->lock.deadline = c->newest + hlc_pack(c->txn->limits->lock_ms, 0);
     a->range_index = 0;
     struct txn_send *s = step(a, TXN_COMMIT, a->pinned, pinned);
@@ -706,6 +711,7 @@ static void probe(struct attempt *a)
     for (const struct txn_op *op = r->ops; op < r->ops + r->count; op++)
         if (op->write == 0)
             checks.ops[checks.count++] = *op;
+    note_now(a->commit); /* a range that fails brings no stamp for the response */
     struct txn_send *s = step(a, TXN_COMMIT, checks, keys_probed);
     s->by_reads = true;
     txn_send(a->commit->txn, s);

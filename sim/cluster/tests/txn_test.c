@@ -410,6 +410,7 @@ TEST(attempt_that_is_bound_to_fail_takes_no_locks)
     trap = (struct trap){ .kind = TXN_LOCK, .key = "a" };
     for (int i = 0; i < 2; i++) {
         PbTxnRequest *q = once(TXN(outdated[i], PUT("a", "no")));
+        CHECK(commit(TXN(outdated[i], PUT("a", "no")), ERR_CONFLICT)->hlc > old);
         uint64_t place =
             commit(q, ERR_CONFLICT)->place; /* the node expects conflicts for a while */
         sim_cluster_run(cluster, 2 * SECOND);
