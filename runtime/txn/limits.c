@@ -14,6 +14,8 @@ const struct txn_limits txn_limits_default = {
     .tries_without_turn = 6,
     .starving_ms = 1000,
     .reservations = 1024,
+    .busy_attempts = 16,
+    .ride_ms = 20,
     .resolving = 1024,
     .store_leases = 50000,
     .part = { .ops = 2048, .bytes = PART_BYTES, .listed_bytes = 24 << 10, .ranges = 64 },

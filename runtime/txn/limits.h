@@ -17,6 +17,8 @@ struct txn_limits {
     uint32_t tries_without_turn; /* of a transaction with checks */
     uint32_t starving_ms;        /* age from which a client's transaction reserves what it checks */
     uint32_t reservations;       /* keys and ranges that such transactions reserve on a store */
+    uint32_t busy_attempts;      /* of a namespace, from which a store lets a FINISH wait */
+    uint32_t ride_ms;            /* for which it waits */
     uint32_t resolving;          /* attempts that a store resolves at a time */
     uint32_t store_leases;       /* different leases of the keys of a store */
     struct {

@@ -138,6 +138,8 @@ void limits_draw_txn(struct prng *prng, struct txn_limits *ret)
     draw(&p, &ret->sweep.span_rows, 1, 4);
     draw(&p, &ret->starving_ms, 1, 500);
     draw(&p, &ret->reservations, 1, 16);
+    draw(&p, &ret->busy_attempts, 1, 2);
+    draw(&p, &ret->ride_ms, 1, 100);
 }
 
 void limits_draw_procedures(struct prng *prng, struct config *config)

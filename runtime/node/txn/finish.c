@@ -1,6 +1,7 @@
 #include "finish.h"
 
 #include "base/container.h"
+#include "base/duration.h"
 #include "base/must.h"
 #include "env/marks.h"
 #include "queues.h"
@@ -22,6 +23,8 @@ struct finish {
     struct buf range_end;
     err_t failure; /* of any part. The others go on: their regions may work */
     bool is_resolved;
+    struct env_timer timer; /* runs while the primary's FINISH waits for an entry */
+    uint64_t region;        /* in which it waits */
 };
 
 static void finish_free(struct txn_send *s, err_t rc)
@@ -86,6 +89,61 @@ static bool note_unlocked(struct txn_send *s, const struct fan_out_part *part,
     return true;
 }
 
+/* ---- The primary ---- */
+
+static void finish_primary(struct env_timer *timer)
+{
+    struct finish *f = container_of(timer, struct finish, timer);
+    if (map_get_u64(&f->txn->riders, f->region) == f)
+        map_remove_u64(&f->txn->riders, f->region);
+    send_step(f, TXN_FINISH, &f->primary_op, 1, finish_free);
+}
+
+bool txn_finish_hurry(struct node_txn *t, uint32_t ns, struct bytes key)
+{
+    struct finish *f =
+        t->riders.count > 0 ? map_remove_u64(&t->riders, txn_region_of(t, ns, key)) : NULL;
+    if (f != NULL)
+        env_timer_start(t->node->env, &f->timer, 0);
+    return f != NULL;
+}
+
+static bool may_ride(const struct finish *f)
+{
+    const struct node_txn *t = f->txn;
+    return !f->is_resolved && !t->stopped && env_now(t->node->env) >= t->contended_until &&
+           pool_held(&t->admitted, f->send.ns) >= t->limits->busy_attempts &&
+           !txn_key_has_waiter(t, f->send.ns, f->primary_op.key) && !txn_turn_is_awaited(f->turn);
+}
+
+/* If another primary of the region waits already, the two share an entry. */
+static void finish_primary_soon(struct finish *f)
+{
+    struct node_txn *t = f->txn;
+    f->timer.fire = finish_primary;
+    if (may_ride(f) && !txn_finish_hurry(t, f->send.ns, f->primary_op.key))
+        f->region = txn_region_of(t, f->send.ns, f->primary_op.key);
+    if (f->region == 0) {
+        finish_primary(&f->timer);
+        return;
+    }
+    must(map_put_u64(&t->riders, f->region, f, NULL));
+    env_timer_start(t->node->env, &f->timer, t->limits->ride_ms * MS);
+}
+
+void txn_finish_stop(struct node_txn *t)
+{
+    list_for_each_safe(node, &t->finishing) {
+        struct finish *f = container_of(node, struct finish, link);
+        if (env_timer_active(&f->timer)) {
+            env_timer_stop(t->node->env, &f->timer);
+            finish_primary(&f->timer);
+        }
+    }
+}
+
+/* ---- The other keys ---- */
+
 static void unlock_part(struct txn_send *s, err_t rc)
 {
     struct finish *f = container_of(s, struct finish, send);
@@ -100,7 +158,7 @@ static void unlock_part(struct txn_send *s, err_t rc)
     if (count == 0 && f->rest.len > 0)
         f->failure = ERR_CORRUPTION;
     if (count == 0 && commits && f->failure == ERR_OK) {
-        send_step(f, TXN_FINISH, &f->primary_op, 1, finish_free);
+        finish_primary_soon(f);
     } else if (count == 0 || f->txn->stopped) {
         finish_free(s, f->failure);
     } else {

@@ -6,7 +6,10 @@
  * The primary is last, because its lock is the only record of the commit. If it lists ranges, their leaders first say
  * which keys are still locked. Many keys go in parts.
  *
- * The primary is also last by its stamp. So the rows as of any stamp have that record while another key is locked. */
+ * The primary is also last by its stamp. So the rows as of any stamp have that record while another key is locked.
+ *
+ * While a store runs many attempts of a namespace, the primary's FINISH *rides* in the entry of its region's next step.
+ * It waits for that at most `ride_ms`, and not while a request waits for a key there. */
 #pragma once
 
 #include "txn/row.h"
@@ -16,3 +19,6 @@
  * `above`: the stamp of the decision. Frees `turn` at the end, and copies the other arguments. */
 void txn_finish(struct node_txn *t, uint32_t ns, const struct txn_lock *lock, struct bytes keys,
                 uint64_t above, struct txn_turn *turn);
+/* Sends the FINISH that waits in the key's region, in the loop's next turn. False: there is none. */
+bool txn_finish_hurry(struct node_txn *t, uint32_t ns, struct bytes key);
+void txn_finish_stop(struct node_txn *t); /* ends all that wait; `t` has stopped */

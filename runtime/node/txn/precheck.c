@@ -5,19 +5,13 @@
 #include "base/codec.h"
 #include "base/container.h"
 #include "base/duration.h"
-#include "base/keys.h"
 #include "base/u64.h"
 #include "queues.h"
 #include "stuck.h"
 
-/* Returns the region of this store that serves the key; 0: none. */
 static uint64_t region_of(const struct txn_precheck *c, struct bytes key)
 {
-    uint8_t room[REGION_KEY_MAX];
-    struct region_info region;
-    struct bytes encoded = keys_encode(c->command->namespace_id, key, room);
-    err_t rc = region_info_at(c->txn->node->regions, encoded, &region);
-    return rc == ERR_OK && !region.fenced ? region.id : 0;
+    return txn_region_of(c->txn, c->command->namespace_id, key);
 }
 
 /* What a row says about its op. Of several, the greatest counts. */

@@ -7,6 +7,7 @@
 #include "base/duration.h"
 #include "base/keys.h"
 #include "base/must.h"
+#include "finish.h"
 
 /* ---- The queue of a key; it exists while it has a place ----------------------------------- */
 
@@ -94,6 +95,7 @@ static void changed(struct region_observer *o, uint64_t region, const struct txn
 void txn_waiter_add(struct txn_pause *p, uint32_t ns, struct bytes key)
 {
     join(&p->txn->waiters, ns, key, p, &p->places);
+    txn_finish_hurry(p->txn, ns, key);
 }
 
 void txn_waiter_keep(struct node_txn *t, struct txn_pause *p, uint32_t ns, struct bytes key)
@@ -159,10 +161,20 @@ bool txn_turn_take(struct node_txn *t, const struct txn_request *r, struct txn_p
             continue;
         join(&t->turns, r->message->namespace_id, op->key, own, &own->places);
         own->behind += !is_first(own->places);
+        if (!is_first(own->places))
+            txn_finish_hurry(t, r->message->namespace_id, r->primary);
     }
     if (own->behind == 0)
         env_timer_start(t->node->env, &own->timer, t->limits->turn_ms * MS);
     return own->behind == 0;
+}
+
+bool txn_turn_is_awaited(const struct txn_turn *turn)
+{
+    for (const struct txn_place *p = turn != NULL ? turn->places : NULL; p != NULL; p = p->next)
+        if (p->link.next != &p->queue->places)
+            return true;
+    return false;
 }
 
 void txn_turn_free(struct txn_turn *turn)

@@ -24,4 +24,6 @@ bool txn_overtakes_waiter(const struct node_txn *t, const struct command *comman
  * leaves its queues: a region that does not answer must not hold up transactions which do not need it. */
 bool txn_turn_take(struct node_txn *t, const struct txn_request *r, struct txn_pause *p,
                    struct txn_turn **turn);
+/* True if another transaction is queued behind it. NULL is allowed. */
+bool txn_turn_is_awaited(const struct txn_turn *turn);
 void txn_turn_free(struct txn_turn *turn); /* NULL is allowed */

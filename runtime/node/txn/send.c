@@ -3,6 +3,7 @@
 #include "serving/answer.h"
 #include "base/container.h"
 #include "base/must.h"
+#include "finish.h"
 #include "precheck.h"
 #include "proto/txnpb.h"
 #include "queues.h"
@@ -238,8 +239,10 @@ static void propose(struct proposed *p, const PbTxnStepRequest *q)
     struct node_txn *t = p->txn;
     struct region_write *w = &p->write;
     uint64_t above = w->rc == ERR_OK ? stamp_to_exceed(q->hlc, &p->command) : 0;
-    if (w->rc == ERR_OK)
+    if (w->rc == ERR_OK) {
         w->write_class = class_of_step(&p->command, q);
+        txn_finish_hurry(t, p->command.namespace_id, p->command.key);
+    }
     /* a stamp of another store is too far ahead for a moment at most */
     if (above != 0 && region_hlc_observe(t->node->regions, above, &w->error) != ERR_OK)
         w->rc = ERR_UNAVAILABLE;

@@ -5,6 +5,7 @@
 #include "agenda.h"
 #include "base/container.h"
 #include "base/hlc.h"
+#include "base/keys.h"
 #include "base/must.h"
 #include "base/pb.h"
 #include "model/restore_mark.h"
@@ -12,6 +13,7 @@
 #include "cluster/standby.h"
 #include "sending/fan_out.h"
 #include "fields/kvrpc.h"
+#include "finish.h"
 #include "line.h"
 #include "queues.h"
 #include "request.h"
@@ -113,6 +115,14 @@ err_t txn_check_leases(const struct node_txn *t, const struct command *command, 
                 "done; let keys share a lease, or give them a time to live",
                 t->limits->store_leases);
     return ERR_OK;
+}
+
+uint64_t txn_region_of(const struct node_txn *t, uint32_t ns, struct bytes key)
+{
+    uint8_t room[REGION_KEY_MAX];
+    struct region_info region;
+    err_t rc = region_info_at(t->node->regions, keys_encode(ns, key, room), &region);
+    return rc == ERR_OK && !region.fenced ? region.id : 0;
 }
 
 /* ---- Time --------------------------------------------------------------------------------- */
@@ -219,6 +229,7 @@ struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refus
     list_init(&t->reservations);
     txn_queues_init(t);
     map_init(&t->onsets, /* seed: clients do not choose the keys */ 0);
+    map_init(&t->riders, /* seed */ 0);
     NODE_CALLS_ADD(&n->calls, methods, t);
     return t;
 }
@@ -235,6 +246,7 @@ void node_txn_stop(struct node_txn *t)
         env_timer_stop(t->node->env, &p->timer);
         pause_ended(&p->timer);
     }
+    txn_finish_stop(t);
     fan_out_stop_all(&t->fan_outs);
 }
 
@@ -245,6 +257,7 @@ void node_txn_free(struct node_txn *t)
     assert(list_empty(&t->pauses) && list_empty(&t->fan_outs));
     txn_queues_free(t);
     map_free_with_values(&t->onsets);
+    map_free(&t->riders);
     pool_free(&t->admitted);
     pool_free(&t->reserved);
     free(t);

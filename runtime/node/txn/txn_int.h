@@ -24,6 +24,7 @@ struct node_txn {
     struct list finishing;            /* of finish.c: this node's own attempts */
     void (*finished)(struct node *n); /* of node_txn_is_finishing() */
     struct map waiters, turns;        /* of queues.c */
+    struct map riders;                /* of finish.c, by region */
     struct map onsets;                /* of snapshot.c */
     struct region_observer observer;
     const struct agenda *agenda; /* set by the sweeper */
@@ -50,6 +51,9 @@ static inline void txn_note_client_write(struct node_txn *t, uint64_t since)
     if (since > atomic_load_explicit(&t->last_client_write, memory_order_relaxed))
         atomic_store_explicit(&t->last_client_write, since, memory_order_relaxed);
 }
+
+/* Returns the region of this store that serves the key; 0: none. */
+uint64_t txn_region_of(const struct node_txn *t, uint32_t ns, struct bytes key);
 
 /* Refuses the writes of clients to a namespace of the mode redis: ERR_FAILED_PRECONDITION. */
 MUST_USE err_t txn_check_writable(const struct node_txn *t, uint32_t ns, struct err *e);

@@ -4,6 +4,7 @@
 #include "base/container.h"
 #include "base/prng.h"
 #include "command.h"
+#include "txn/limits.h"
 
 #include "testing/txn_fixture.inc"
 
@@ -148,6 +149,71 @@ TEST(nobody_starves_in_one_region_or_in_four)
     }
     struct result four = contend();
     CHECK(5 * four.commits > one.commits);
+    sim_cluster_free(cluster);
+    arena_free(&arena);
+}
+
+/* ---- Without conflicts ---- */
+
+enum { REGIONS = 48, WRITERS = 48, TRANSACTIONS = 1200 };
+static unsigned begun, ended;
+
+static void write_two_keys(void *client, struct bytes response)
+{
+    static uint64_t seq;
+    char low[8], high[8];
+    CHECK_EQ(response.len > 0 ? net_status_of(response).code : ERR_OK, ERR_OK);
+    ended += response.len > 0;
+    if (begun == TRANSACTIONS)
+        return;
+    begun++;
+    snprintf(low, sizeof low, "%c%u", (char)('0' + prng_below(&prng, REGIONS / 2)), begun);
+    snprintf(high, sizeof high, "%c%u", (char)('0' + prng_range(&prng, REGIONS / 2, REGIONS - 1)),
+             begun);
+    PbTxnRequest *q = once(TXN(PUT(low, ""), PUT(high, "")));
+    q->context->seq = seq = q->context->seq > seq ? q->context->seq : seq + 1;
+    ask(NET_TXN, q, write_two_keys, client);
+}
+
+static uint64_t count_messages(void)
+{
+    uint64_t messages = 0;
+    for (unsigned i = 0; i < STORES; i++)
+        messages += region_stats(node_regions(sim_cluster_node(cluster, i)))->messages_out;
+    return messages;
+}
+
+/* Returns the Raft messages for each transaction over two regions. */
+static double run_writers(uint32_t busy_attempts)
+{
+    uint64_t before = count_messages();
+    for (unsigned i = 0; i < STORES; i++)
+        sim_cluster_txn_limits(cluster, i)->busy_attempts = busy_attempts;
+    begun = ended = 0;
+    for (unsigned i = 0; i < WRITERS; i++)
+        write_two_keys(NULL, BYTES(""));
+    for (int ms = 0; ms < 10000 && ended < TRANSACTIONS; ms++)
+        sim_cluster_run(cluster, MS);
+    CHECK_EQ(ended, TRANSACTIONS);
+    sim_cluster_run(cluster, 50 * MS);
+    return (double)(count_messages() - before) / TRANSACTIONS;
+}
+
+TEST(busy_store_finishes_primaries_in_the_entries_of_other_steps)
+{
+    start();
+    prng_seed(&prng, 1);
+    for (unsigned i = 1; i < REGIONS; i++) {
+        const uint8_t key[] = { 0, 0, 0, NS, (uint8_t)('0' + i) };
+        CHECK(replicas_split_at(cluster, bytes_from(key, sizeof key)));
+        sim_cluster_run(cluster, 300 * MS);
+    }
+    sim_cluster_run(cluster, 3 * SECOND);
+    run_writers(UINT32_MAX); /* wakes the regions, and updates the routes */
+    double alone = run_writers(UINT32_MAX), riding = run_writers(txn_limits_default.busy_attempts);
+    printf("messages for a transaction: %.1f, and %.1f if FINISH waits\n", alone, riding);
+    CHECK(riding < 0.9 * alone);
+    wait_until_equal(cluster);
     sim_cluster_free(cluster);
     arena_free(&arena);
 }
