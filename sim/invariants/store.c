@@ -165,6 +165,7 @@ void invariants_of_store(struct watched *w, bool is_thorough)
     check_holes(w);
     REQUIRE(w, 0, w->rs->durable_batch <= model_durable(w->model),
             "a batch that counts as durable survives a crash");
+    REQUIRE(w, 0, w->store->account.files == 0, "a claim of disk space ends with its job");
     if (is_thorough)
         check_saved_metas(w);
     if (w->turns < w->stretches_at)

@@ -353,6 +353,11 @@ void storm_scene_lose_only_replica(struct storm *s)
         storm_fail(s, "region %llu does not wait for its files", (unsigned long long)region);
     (void)scene_split_off(s, region); /* it must refuse, or its rows would not fit any more */
     scene_play_for(s, storm_random_scaled(s, 10 * MS, 5 * SECOND));
+    if (m->world != NULL && storm_chance(s, 75 * PERCENT)) {
+        storm_trace(s, "fault", "s%u loses all that it has not synced", (unsigned)m->id);
+        m->up_at_ns = storm_now(s);
+        storm_machine_crash(m, SIM_CRASH_LOSE);
+    }
     sim_disk_return_files(m->disk);
     s->calm = false;
     crash_some(s, m);

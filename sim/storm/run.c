@@ -226,6 +226,12 @@ static void end_short(struct storm *s)
     storm_system_check(s);
     storm_check_settles(s, "after the storm");
     storm_check_replicas(s, "after the storm");
+    if (s->draw.bad_block_every_ns != 0) { /* few long runs get to this scene */
+        storm_scene_lose_only_replica(s);
+        check_everything(s, "after the files of an only replica have returned");
+    } else {
+        storm_scene_answer_from_minority(s);
+    }
 }
 
 /* Sets the result's virtual time, hash and number of events. */

@@ -656,6 +656,8 @@ void storm_scene_respond_late(struct storm *s, const struct storm_leader *l);
 /* Stops a leader, often with its clocks, while the answer to its last read is under way. When it resumes, it gets more
  * reads, and no messages of its group. */
 void storm_scene_answer_late(struct storm *s, const struct storm_leader *l);
+/* Gives a region four or five voters, of which its leader then reaches only one other. It must confirm no read. */
+void storm_scene_answer_from_minority(struct storm *s);
 /* Lets a leader log a split and win more elections, while its entries reach nobody. Then another leader changes the
  * region, and deletes so many entries that the first one needs a snapshot. */
 void storm_scene_lead_in_vain(struct storm *s, const struct storm_leader *l);
