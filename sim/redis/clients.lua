@@ -83,7 +83,7 @@ local STAGED = { RENAME = true, RENAMENX = true, COPY = true, HSET = true, HMSET
 ---@field scene? sim.Scene that runs
 ---@field scenes integer so far
 ---@field calm_kind string of the scene after the faults
----@field more_scenes integer after that one
+---@field more_scenes integer after that one. The last is `reads`: episodes seldom meet the reads of the front end
 ---@field flaws (string|false)[] of its tries
 ---@field has_strays? boolean a scene has had keys
 ---@field left? any the first row after all keys were deleted; 'none'
@@ -488,7 +488,7 @@ function clients:finish()
   end
   if self.episode then return 'the keys cannot be used' end
   if self.flaws[#self.flaws] == false and self.more_scenes > 0 then
-    self.more_scenes, self.calm_kind, self.flaws = self.more_scenes - 1, scene.any(SCENES), {}
+    self.more_scenes, self.calm_kind, self.flaws = self.more_scenes - 1, self.more_scenes == 1 and 'reads' or scene.any(SCENES), {}
   end
   if self.flaws[#self.flaws] ~= false then
     self:begin_scene(self.calm_kind)

@@ -4,6 +4,7 @@
  * 2. Each kind of request gets its rate, not much more and not much less. The neighbour is never refused meanwhile.
  * 3. A throttle lowers a rate, and ends by itself. Stores that all have requests share one rate.
  * 4. A full namespace refuses what grows, and that has no effect. It accepts what shrinks, and renewals of leases.
+ *    A throttle loosens no quota.
  * 5. The size that the PD leader counts rises with new keys, and falls with their deletes although tombstones stay.
  *
  * With the Lua policies the load only throttles, because they publish their own table. They then give the whole rate to
@@ -49,6 +50,7 @@ struct limits {
     double ops_per_s, cores, weight;
     bool is_full;
 };
+static const struct limits loose = { .ops_per_s = 1e6 }; /* a throttle above every quota */
 
 struct quotas_load {
     struct side_load load;
@@ -361,6 +363,8 @@ static void check_throttle(struct quotas_load *q, double per_s, double shares)
     expect_rates(q, i, per_s);
     insist(q, (struct limits){ .ops_per_s = 1 }, i, "2s");
     sim_cluster_run(q->load.cluster, 2 * SECOND);
+    if (prng_chance(&q->load.prng, 1, 2))
+        insist(q, loose, i, "1m");
     expect_rate(q, i, GET, has_policies(&q->load) ? 0 : 2 * per_s);
 }
 
@@ -391,6 +395,7 @@ static void check_full(struct quotas_load *q)
     expect(q, TENANT, PUT, "qa", "more", ERR_OK);
     expect(q, TENANT, PUT, "qb", "more", ERR_OK);
     insist(q, (struct limits){ .is_full = true }, 0, NULL);
+    insist(q, loose, prng_below(&q->load.prng, LIMITED), "1m");
     for (size_t i = 0; i < LIMITED; i++)
         expect(q, limited[i].id, PUT, "q", "full", ERR_DISK_FULL);
     expect(q, TENANT, TXN, "qc", "full", ERR_DISK_FULL);

@@ -10,6 +10,7 @@
  *
  * One run in three has instead a rule for the whole cluster, which may leave its regions too few stores; A is then B.
  * Before each run, a second cluster is founded with such a rule in its folders, and `default` is written at once.
+ * In the end, namespaces are also created while their region is about to get a replica on A.
  *
  * 1. No file of a store ever has the secret that is kept from it: no row, reply, log entry, snapshot or pending
  *    write.
@@ -27,7 +28,9 @@
 #include "command.h"
 #include "decode/message.h"
 #include "fields/pdpb.h"
+#include "pd/rules.h"
 #include "proto/txnpb.h"
+#include "sim_cluster/replicas.h"
 
 enum { PLACES = 3, CREATIONS_MAX = 60, RULE_MAX = 200, SEARCH_EVERY = 20 /* acts */ };
 
@@ -451,6 +454,75 @@ static void insist(struct residency *s, struct place *p)
     }
 }
 
+static bool propose_move(struct pd *pd, const struct pd_region_view *r, uint64_t from, uint64_t to)
+{
+    struct pd_proposal move = { .kind = PD_MOVE,
+                                .region_id = r->id,
+                                .from_store = from,
+                                .to_store = to,
+                                .conf_ver = r->conf_ver,
+                                .version = r->version,
+                                .reason = "a new namespace is to meet a move" };
+    return pd_propose(pd, &move, "the load", &(struct err){ 0 }) == ERR_OK;
+}
+
+/* Finds the region of a namespace's last key. If store A has a replica, begins to move it, and returns false. */
+static bool find_without_a(struct residency *s, struct pd *pd, uint32_t ns,
+                           struct pd_region_view *ret)
+{
+    uint8_t key[8];
+    store_u32_be(key, ns);
+    store_u32_be(key + 4, UINT32_MAX);
+    if (!pd_find_region_by_key(pd, bytes_from(key, sizeof key), ret))
+        return false;
+    int others = (1 << sim_cluster_config(s->load.cluster)->nodes) - 1;
+    for (size_t i = 0; i < ret->peer_count; i++)
+        others &= ~(1 << (ret->peers[i].store - 1));
+    bool lacks_a = (others >> s->forbidden[0] & 1) != 0;
+    if (!lacks_a && others != 0)
+        (void)propose_move(pd, ret, s->forbidden[0] + 1, (uint64_t)__builtin_ffs(others));
+    return lacks_a;
+}
+
+/* Begins to move the last region to store A, while the log of its leader is slow. False: not yet. The regions of the
+ * next namespace's records leave A first, so that nothing but this move keeps the namespace waiting. */
+static bool move_last_region(struct residency *s)
+{
+    struct sim_cluster *c = s->load.cluster;
+    struct pd_region_view r;
+    unsigned node;
+    struct pd *pd = side_find_pd(c, &node);
+    if (pd == NULL || pd_rules_in_force(pd) == NULL)
+        return false;
+    const struct value *records = value_get(pd_rules_in_force(pd)->tree, "followers");
+    bool is_ready = true;
+    for (size_t i = 0; records != NULL && i < records->count; i++)
+        is_ready &= find_without_a(s, pd, (uint32_t)records->items[i].number, &r);
+    if (!find_without_a(s, pd, UINT32_MAX, &r) || r.leader_store == 0 || r.peer_count < 2)
+        return false;
+    unsigned leader = (unsigned)r.leader_store - 1;
+    if (leader == node) /* the log of the PD leader must be quick */
+        (void)replicas_transfer_leader_at(c, BYTES("\xff\xff\xff\xff"), &s->load.prng);
+    if (leader == node || !is_ready || !sim_cluster_is_up(c, leader) ||
+        !propose_move(pd, &r, r.peers[r.peers[0].store == r.leader_store].store,
+                      s->forbidden[0] + 1))
+        return false;
+    sim_cluster_trace(c, "side", "residency moves region %u to store A", (unsigned)r.id);
+    sim_world_stall_lane(sim_cluster_world(c, leader), ENV_LANE_LOG,
+                         prng_range(&s->load.prng, 500 * MS, 2 * SECOND));
+    return true;
+}
+
+/* A new namespace begins in the last region. That has no replica on store A yet, but is about to get one. */
+static void create_during_move(struct residency *s, struct place *p)
+{
+    for (unsigned tries = 0; !move_last_region(s) && tries < 20; tries++)
+        sim_cluster_run(s->load.cluster, 200 * MS);
+    sim_cluster_run(s->load.cluster, 300 * MS); /* a plan sends the first step */
+    choose(s, p, &kinds[0]);
+    insist(s, p);
+}
+
 static void insist_on_replies(struct residency *s, size_t item)
 {
     unsigned wanted = s->apps[item].replies + 3;
@@ -471,6 +543,8 @@ static void finish(struct side_load *load)
         insist(s, p);
     choose(s, p = &s->places[1], &kinds[0]);
     insist(s, p);
+    for (unsigned i = 0; i < 2 && !s->has_cluster_rule && count_founders(s) > 3; i++)
+        create_during_move(s, p);
     for (size_t i = 0; i < APPS; i++)
         insist_on_replies(s, i);
     /* No call acknowledges the last reply, and the emptied region may have any store. */
