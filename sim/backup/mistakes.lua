@@ -101,4 +101,8 @@ return {
     old = 'name and name < backup.name', new = 'name and name <= backup.name', shows_as = 'tells of a rollback', seed = 1,
     stress = 'backups without receipts',
   },
+  {
+    name = 'a standby passes over settings that come without rows', module = 'repository.standby.update',
+    old = 'piece.bytes == 0 and not piece.events[1]', new = 'piece.bytes == 0', shows_as = 'a promotion gives', seed = 7712346,
+  },
 }
