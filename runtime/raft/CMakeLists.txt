@@ -3,7 +3,7 @@ add_layer(raft USES base
   FACE quorum.h raft.h
   SOURCES raft.c open.c role.c tick.c vote.c leader.c follower.c change.c request.c read.c ready.c sleep.c status.c
     log.c peer.c quorum.c conf.c check.c
-  TESTS raft_test.c read_test.c log_test.c conf_test.c quorum_test.c peer_test.c)
+  TESTS raft_test.c leader_test.c read_test.c log_test.c conf_test.c quorum_test.c peer_test.c)
 
 # raft_script: groups driven by text (script/script.h). A test tool: it may see the inside of the layer.
 add_executable(raft_script script/main.c script/script.c script/wire.c script/nodes.c script/commands.c

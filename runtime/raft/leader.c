@@ -45,7 +45,10 @@ bool raft_leader_send(struct raft *r, unsigned place, bool even_if_empty)
     if (has_room && p->next < end)
         n = r->cfg.log.fit(r->cfg.log.ctx, r->conf.id[place], p->next, end,
                            raft_peer_room(p, &r->window, r->cfg.max_msg_bytes), &bytes);
-    if (n == 0 && !even_if_empty)
+    /* An empty probe of a known match would only restart the appends that the member has just lost or ignored. */
+    bool is_futile =
+        p->state == RAFT_PROBE && p->match != 0 && p->next == p->match + 1 && p->next < end;
+    if (n == 0 && (!even_if_empty || is_futile))
         return false;
     assert(r->role == RAFT_LEADER && p->match < p->next && p->next + n <= end);
     bool has_round = raft_flag(r, RAFT_APPEND_ROUNDS);
