@@ -1,10 +1,12 @@
 /* Rows and steps of transactional namespaces. The input is a list of steps, each with its length in one byte before it.
- * They are applied in one batch, and again in a batch each that keeps no values. Both must give the same rows. */
+ * They are applied in one batch, and again in a batch each that keeps no values. Both must give the same rows, and so
+ * must batches of three steps with the hints of the first. Each item is also read as the row of a hint. */
 #include <inttypes.h>
 
 #include "fuzz.h"
 
 #include "base/codec.h"
+#include "base/crc32c.h"
 #include "base/hlc.h"
 #include "base/map.h"
 #include "base/must.h"
@@ -91,13 +93,40 @@ static bool is_truthful(struct bytes ops, struct map *keys)
     return true;
 }
 
+/* Takes `in` as hints, and as the row of a hint with the right checksum. An accepted row is given unchanged. */
+static void take_hint(struct bytes in)
+{
+    struct buf forged = { 0 }, given = { 0 }, scratch = { 0 };
+    struct txn_row hint, again;
+    uint8_t checksum[4];
+    (void)!txn_hints_take(&(struct txn_hints){ .in = in }, BYTES("k"), &hint);
+    store_u32(checksum, crc32c(crc32c(/* name and position */ 1, BYTES("k")), in));
+    must_append(&forged, bytes_from(&(uint8_t){ (uint8_t)in.len }, 1));
+    must_append(&forged, in);
+    must_append(&forged, bytes_from(checksum, sizeof checksum));
+    if (txn_hints_take(&(struct txn_hints){ .in = buf_bytes(&forged) }, BYTES("k"), &hint)) {
+        FUZZ_CHECK(hint.value.len <= TXN_VALUE_MAX && (hint.live || hint.value.len == 0));
+        txn_hints_give(&(struct txn_hints){ .out = &given, .out_max = SIZE_MAX }, BYTES("k"),
+                       &hint);
+        struct txn_hints h = { .in = buf_bytes(&given) };
+        FUZZ_CHECK(given.len == 0 || (txn_hints_take(&h, BYTES("k"), &again) &&
+                                      txn_hints_check(&h, &again, &hint, &scratch)));
+    }
+    buf_free(&forged);
+    buf_free(&given);
+    buf_free(&scratch);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
-    struct map keys[2] = { 0 };
+    struct map keys[3] = { 0 };
     struct txn_batch *whole = txn_batch_new(
         (struct txn_rows){ read_row, write_row, keep_row, .self = &keys[0] }, 0, SIZE_MAX);
     struct txn_batch *single =
         txn_batch_new((struct txn_rows){ read_row, write_row, keep_row, .self = &keys[1] }, 0, 0);
+    struct txn_batch *hinted = txn_batch_new(
+        (struct txn_rows){ read_row, write_row, keep_row, .self = &keys[2] }, 0, SIZE_MAX);
+    struct buf hints = { 0 };
     struct bytes in = bytes_from(data, len), step, first, last;
     struct txn_side side;
     uint8_t size;
@@ -105,6 +134,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         if (txn_side_decode(step, &side) || txn_row_decode(1, step, &side.row))
             FUZZ_CHECK(txn_row_has_side(&side.row) || txn_row_is_unlisted(&side.row) ||
                        txn_row_due(&side.row, 1) == UINT64_MAX);
+        take_hint(step);
         if (txn_step_check(step, &first, &last, NULL) != ERR_OK)
             continue;
         struct txn_step decoded;
@@ -113,7 +143,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         if (!is_truthful(decoded.ops, &keys[1]))
             continue;
         bool call_fails = decoded.kind == TXN_CALL && txn_batch_is_blocked(whole, 1, &decoded);
+        buf_clear(&hints);
+        txn_batch_begin_hints(whole, (struct txn_hints){ .out = &hints, .out_max = size });
         struct txn_result a = txn_batch_apply(whole, 1, &decoded, hlc_pack(ms, 0));
+        txn_batch_end_hints(whole);
+        txn_batch_begin_hints(hinted, (struct txn_hints){ .in = buf_bytes(&hints) });
+        struct txn_result c = txn_batch_apply(hinted, 1, &decoded, hlc_pack(ms, 0));
+        struct txn_hint_counts counts = txn_batch_end_hints(hinted);
+        FUZZ_CHECK(counts.refused + counts.wrong == 0 && a.rc == c.rc && a.number == c.number &&
+                   a.committed == c.committed && bytes_equal(a.value, c.value));
+        if (ms / 300 % 3 == 0) {
+            must(txn_batch_flush(hinted, NULL));
+            txn_batch_reset(hinted);
+        }
         struct txn_result b = txn_batch_apply(single, 1, &decoded, hlc_pack(ms, 0));
         FUZZ_CHECK(a.rc == b.rc && a.rc != ERR_CORRUPTION && a.number == b.number &&
                    a.committed == b.committed && bytes_equal(a.value, b.value));
@@ -122,11 +164,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         txn_batch_reset(single);
     }
     must(txn_batch_flush(whole, NULL));
-    map_for_each(entry, &keys[0])
+    must(txn_batch_flush(hinted, NULL));
+    map_for_each(entry, &keys[0]) {
         compare(entry->value, key_of(&keys[1], entry->key));
+        compare(entry->value, key_of(&keys[2], entry->key));
+    }
     txn_batch_free(whole);
     txn_batch_free(single);
-    free_keys(&keys[0]);
-    free_keys(&keys[1]);
+    txn_batch_free(hinted);
+    buf_free(&hints);
+    for (int i = 0; i < 3; i++)
+        free_keys(&keys[i]);
     return 0;
 }

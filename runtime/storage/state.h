@@ -48,6 +48,10 @@ MUST_USE err_t storage_apply_entry(struct storage_apply *apply, uint64_t region,
  * split under load. If new nodes skipped them, these writes would be lost, and the replicas on old and new nodes would
  * differ. */
 void storage_apply_expect_range(struct storage_apply *apply, const struct storage_range *range);
+/* Let the last added entry give or take hints (txn/hints.h), unless the store has holes. Those that it gives are no
+ * larger than the entry. `hints` are borrowed until storage_apply_reset(), and need not be valid. */
+void storage_apply_give_hints(struct storage_apply *apply);
+void storage_apply_take_hints(struct storage_apply *apply, struct bytes hints);
 /* After storage_apply_run(): the number of commands with a key outside of their region's range. */
 uint32_t storage_apply_misplaced(const struct storage_apply *apply);
 /* Call storage_apply_split() if the last added entry splits its region; `right` is the new right half. Call
@@ -124,6 +128,12 @@ const struct storage_result *storage_apply_result(const struct storage_apply *ap
 struct txn_change;
 const struct txn_change *storage_apply_changes(const struct storage_apply *apply, uint32_t slot,
                                                uint32_t *count);
+
+struct storage_hints {
+    struct bytes given;            /* valid until the reset */
+    uint32_t used, refused, wrong; /* as in struct txn_hint_counts */
+};
+struct storage_hints storage_apply_hints(const struct storage_apply *apply, uint32_t slot);
 
 /* The end of the TSO window that this store has applied, in milliseconds: the timestamp oracle gives no timestamp above
  * it. COMMAND_TSO raises it. Any thread. */

@@ -13,6 +13,7 @@
 enum {
     NS_BYTES = 4,
     KEPT_SLOTS_MAX = 4096, /* a reset frees larger tables */
+    HINTS_PER_CHECK = 64,
 };
 
 struct txn_batch {
@@ -25,6 +26,8 @@ struct txn_batch {
     struct txn_change *changes;
     uint32_t change_count, change_cap;
     struct txn_growth growth;
+    struct txn_hints hints;
+    uint64_t entry, hinted_rows; /* counts */
     struct buf encoded;
     err_t rc; /* the first error of `rows` */
     struct err error;
@@ -142,34 +145,84 @@ static struct txn_row read_row(struct txn_batch *b, struct txn_slot *s)
     return (struct txn_row){ 0 };
 }
 
+void txn_batch_begin_hints(struct txn_batch *b, struct txn_hints hints)
+{
+    assert(b->hints.out == NULL && b->hints.in.len == 0);
+    b->hints = hints;
+    b->entry++;
+}
+
+struct txn_hint_counts txn_batch_end_hints(struct txn_batch *b)
+{
+    struct txn_hint_counts counts = b->hints.counts;
+    b->hints = (struct txn_hints){ 0 };
+    return counts;
+}
+
+/* Like read_row(), but reads only a sample of the rows that have a hint. */
+static struct txn_row hinted_row(struct txn_batch *b, struct txn_slot *s,
+                                 const struct txn_row *hint)
+{
+    if (b->rows.checks_claims || ++b->hinted_rows % HINTS_PER_CHECK == 0) {
+        struct txn_row own = read_row(b, s);
+        if (!txn_hints_check(&b->hints, hint, &own, &b->encoded))
+            return own;
+    }
+    b->hints.counts.used++;
+    return *hint;
+}
+
+static void fill_slot(struct txn_batch *b, struct txn_slot *s, struct txn_row row)
+{
+    s->row = row;
+    count_slot(s);
+    s->row.lease.key = txn_batch_copy(b, s->row.lease.key);
+    s->row.lock.primary = txn_batch_copy(b, s->row.lock.primary);
+    s->row.timer.call = txn_batch_copy(b, s->row.timer.call);
+    if (txn_slot_lacks_value(s))
+        return;
+    /* a small entry can name thousands of large values */
+    b->kept_bytes += s->row.value.len;
+    s->row.value.data =
+        b->kept_bytes <= b->keep_bytes ? txn_batch_copy(b, s->row.value).data : NULL;
+}
+
+static struct txn_slot *add_slot(struct txn_batch *b, uint32_t ns, struct bytes name)
+{
+    name = txn_batch_copy(b, name);
+    struct txn_slot *s = must_have(arena_zalloc(&b->memory, 1, sizeof *s));
+    s->ns = ns;
+    s->key = bytes_from(name.data + NS_BYTES, name.len - NS_BYTES);
+    must(map_put(&b->slots, name, s, NULL));
+    *b->last = s;
+    b->last = &s->next;
+    return s;
+}
+
+/* Replicas cut their batches differently. So an entry has a hint for a key even if the batch has its slot already. */
 struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key, bool has_no_row)
 {
     uint8_t room[NS_BYTES + KEYS_LEN_MAX];
     struct bytes name = keys_encode(ns, key, room);
     struct txn_slot *s = map_get(&b->slots, name);
-    if (s != NULL)
+    bool is_new = s == NULL;
+    if (is_new)
+        s = add_slot(b, ns, name);
+    else if (s->entry == b->entry)
         return s;
-    name = txn_batch_copy(b, name);
-    s = must_have(arena_zalloc(&b->memory, 1, sizeof *s));
-    s->ns = ns;
-    s->key = bytes_from(name.data + NS_BYTES, key.len);
-    must(map_put(&b->slots, name, s, NULL));
-    *b->last = s;
-    b->last = &s->next;
+    s->entry = b->entry;
     if (has_no_row) {
-        assert(!b->rows.checks_claims || read_stored(b, s, /* is_side */ false).bytes.len == 0);
+        assert(!is_new || !b->rows.checks_claims ||
+               read_stored(b, s, /* is_side */ false).bytes.len == 0);
         return s;
     }
-
-    s->row = read_row(b, s);
-    count_slot(s);
-    s->row.lease.key = txn_batch_copy(b, s->row.lease.key);
-    s->row.lock.primary = txn_batch_copy(b, s->row.lock.primary);
-    s->row.timer.call = txn_batch_copy(b, s->row.timer.call);
-    /* a small entry can name thousands of large values */
-    b->kept_bytes += s->row.value.len;
-    s->row.value.data =
-        b->kept_bytes <= b->keep_bytes ? txn_batch_copy(b, s->row.value).data : NULL;
+    struct txn_row hint;
+    bool has_hint = txn_hints_take(&b->hints, name, &hint);
+    if (is_new)
+        fill_slot(b, s, has_hint ? hinted_row(b, s, &hint) : read_row(b, s));
+    else if (has_hint)
+        txn_hints_check(&b->hints, &hint, &s->row, &b->encoded);
+    txn_hints_give(&b->hints, name, s->damaged ? NULL : &s->row);
     return s;
 }
 

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "txn/change.h"
+#include "txn/hints.h"
 #include "txn/step.h"
 
 /* One of the two rows of a key, as it is stored. */
@@ -31,7 +32,8 @@ struct txn_rows {
     err_t (*keep)(void *self, const struct txn_stored *row, const struct txn_row *next,
                   struct err *e);
     void *self;
-    bool checks_claims; /* reads are cheap, so the batch asserts each `has_no_row` of a step */
+    /* reads are cheap, so the batch asserts each `has_no_row` of a step, and checks each hint */
+    bool checks_claims;
 };
 
 /* step.h says what the fields mean for each kind of step. */
@@ -58,6 +60,10 @@ void txn_batch_free(struct txn_batch *b); /* NULL is allowed */
 void txn_batch_reset(struct txn_batch *b);
 /* Calls `report`, like `write`, for the rows that have changed since the last call. A flush may skip these states. */
 void txn_batch_report(struct txn_batch *b, txn_row_writer *report);
+
+/* The steps between these two calls are those of one log entry. Hints are borrowed until the second. */
+void txn_batch_begin_hints(struct txn_batch *b, struct txn_hints hints);
+struct txn_hint_counts txn_batch_end_hints(struct txn_batch *b);
 
 /* These take a step whose bytes have passed txn_step_check(). After an error of `rows` their results mean nothing, and
  * txn_batch_flush() returns that error. */

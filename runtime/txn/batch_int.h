@@ -15,12 +15,13 @@ struct txn_slot {
     /* of `row`, when it was read or last marked as changed */
     int64_t counted_bytes, counted_live, counted_rows;
     struct txn_slot *next;
+    uint64_t entry; /* the last one that has needed it, as the batch counts them */
     /* like the two `changed`, but since the last txn_batch_report() */
     bool row_unreported, side_unreported;
     struct txn_slot *next_unreported;
 };
 
-/* Reads the key's row when the batch first meets it, unless it is known to have none. */
+/* Reads the key's row when the batch first meets it, unless it is known to have none or there is a hint. */
 struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key, bool has_no_row);
 void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s); /* its `row` */
 void txn_slot_load_value(struct txn_batch *b, struct txn_slot *s);

@@ -23,7 +23,8 @@ struct txn_change {
     uint64_t version;
     uint64_t stamp; /* of the log entry */
     bool existed;   /* the key had a value before: `previous` */
-    /* `previous` is empty, because the batch has read too many bytes to keep them all. Replicas differ in this. */
+    /* `previous` is empty, because the batch had a hint (hints.h), or has read too many bytes to keep them all.
+     * Replicas differ in this. */
     bool previous_lost;
     /* the key's state after the change */
     struct txn_lock lock;

@@ -174,3 +174,9 @@ void invariants_allow_divergence(struct invariants *all)
     if (all != NULL)
         all->may_diverge = true;
 }
+
+void invariants_allow_forged_hints(struct invariants *all)
+{
+    if (all != NULL)
+        all->has_forged_hints = true;
+}

@@ -19,6 +19,8 @@ void invariants_forget(struct invariants *all, const struct sim_world *world);
 /* From now on replicas may contradict each other, because the run plants a wrong row, gives up a majority, or has
  * disks that lie. */
 void invariants_allow_divergence(struct invariants *all);
+/* From now on followers may refuse hints, because the run changes their messages. */
+void invariants_allow_forged_hints(struct invariants *all);
 
 /* Returns the highest stamp at which a DECIDE has committed, as far as a change log has it; 0: none. */
 uint64_t invariants_last_decision(const struct invariants *all);

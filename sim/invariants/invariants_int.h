@@ -22,7 +22,7 @@ struct split {
 struct invariants {
     struct engine_ops engine;
     uint32_t first_txn_ns, last_txn_ns;
-    bool may_diverge;
+    bool may_diverge, has_forged_hints;
     struct list stores;
     struct map splits;           /* id of the right half -> struct split */
     struct buf samples[SAMPLES]; /* changes from any change log; each is about twice as old */

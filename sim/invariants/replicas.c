@@ -211,6 +211,10 @@ void invariants_of_replicas(struct watched *w, bool is_thorough)
             "a store's counts agree with its replicas");
     REQUIRE(w, 0, w->all->may_diverge || rs->stats.differing + rs->stats.outvoted == 0,
             "replicas with the same rows confirm each other");
+    REQUIRE(w, 0, w->all->may_diverge || rs->stats.hints_wrong == 0,
+            "a hint that a follower accepts describes its own row");
+    REQUIRE(w, 0, w->all->may_diverge || w->all->has_forged_hints || rs->stats.hints_refused == 0,
+            "leader and follower need the keys of an entry in the same order");
     if (is_thorough)
         check_ranges(w);
 }

@@ -266,6 +266,8 @@ static void draw_transactions(struct storm *s)
         d->txn.readers = (unsigned)storm_random(s, 1, SIM_TXN_READERS_MAX);
         d->txn.switches_history = s->seed / 21 % 3 == 1;
     }
+    if ((d->txn.history_s == 0 || d->txn.switches_history) && s->seed % 4 != 0) /* more hints */
+        d->region.limits.busy_entries = d->region.limits.previous_ticks = 1;
     d->txn.think_max_ns = storm_random_scaled(s, 2 * MS, 30 * MS);
     d->txn.watch_page_bytes = (uint32_t)storm_random_scaled(s, 16, 4096);
     d->txn.timeout_max_ns = 5 * SECOND;

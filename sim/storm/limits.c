@@ -49,6 +49,7 @@ void limits_draw(struct prng *prng, struct region_limits *ret)
     draw(&p, &ret->growth_bytes, 256, 256 << 10);
     draw(&p, &ret->campaigns, 1, 4);
     draw(&p, &ret->link_bytes, 1024, 64 << 10);
+    draw(&p, &ret->previous_ticks, 1, 16);
 }
 
 void limits_draw_storage(struct prng *prng, struct storage_limits *ret)

@@ -183,7 +183,8 @@ static bool open_store(struct storm_machine *m)
     if (rc == ERR_OK) {
         invariants_watch(s->invariants, m->world, m->regions);
         set_others(m);
-        /* as in an upgrade, the stores of some runs do not all use rounds */
+        /* as in an upgrade, the stores of some runs do not all use rounds and give hints */
+        region_store_allow_hints(m->regions, s->seed % 11 != 3 || m->id % 2 == 0);
         region_store_allow_rounds(m->regions, s->seed % 7 != 3 || storm_chance(s, 50 * PERCENT));
     }
     if (rc == ERR_OK && s->has_nodes)
@@ -293,6 +294,7 @@ static void collect_stats(struct storm_machine *m)
     c->snapshots += stats->snapshots_received;
     c->removals += stats->replicas_removed;
     c->comparisons += stats->compared;
+    c->hints += stats->hints_used;
 }
 
 /* A store that stops completes the jobs in its lanes, and meanwhile no other machine runs. So their duration would pass

@@ -190,11 +190,12 @@ static void add_size(struct promises *p, const struct raft_msg *m)
 err_t promises_add(struct promises *p, struct bytes batch, struct err *e)
 {
     struct region_message m;
-    p->offer = p->overtaken = p->copies = false;
+    p->offer = p->overtaken = p->copies = p->hints = false;
     err_t rc = region_batch_open(&p->reader, batch, e);
     while (rc == ERR_OK && (rc = region_batch_next(&p->reader, &m, e)) == ERR_OK) {
         add_size(p, &m.raft);
         add_epoch(p, &m);
+        p->hints |= m.raft.type == REGION_MSG_HINTS;
         p->copies |= m.raft.snap != NULL || m.raft.type == REGION_MSG_PART;
         rc = add_message(p, &m, e);
         if (rc == ERR_OK)

@@ -26,6 +26,7 @@ struct promises {
      * may still be fetching that snapshot. */
     bool overtaken;
     bool copies;             /* the last batch had an offer or a part of any snapshot */
+    bool hints;              /* it had a REGION_MSG_HINTS */
     uint64_t largest_append; /* the most bytes of entries that one message has had */
 };
 

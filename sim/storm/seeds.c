@@ -83,6 +83,7 @@ static void print_counts(const struct storm_counts *c, FILE *out)
             "  damaged snapshot files %" PRIu64 " starts with delayed snapshot files %" PRIu64 "\n"
             "  bad blocks %" PRIu64 " lost engines %" PRIu64 "\n"
             "  comparisons %" PRIu64 " copies beside a wrong row %" PRIu64 "\n"
+            "  hints used %" PRIu64 " faults of hints %" PRIu64 "\n"
             "  pauses %" PRIu64 " transfers of all leaders %" PRIu64 " changes of limits %" PRIu64
             "\n"
             "  lost stores %" PRIu64 " unfit stores %" PRIu64 " skips of time %" PRIu64 "\n",
@@ -91,8 +92,8 @@ static void print_counts(const struct storm_counts *c, FILE *out)
             c->timers, c->disturbed_commits, c->snapshot_reads, c->cut_histories, c->splits,
             c->merges, c->snapshots, c->removals, c->crashes, c->stalls, c->cuts, c->shortages,
             c->disk_errors, c->damaged_snapshots, c->delayed_snapshots, c->bad_blocks,
-            c->lost_engines, c->comparisons, c->wrong_rows, c->pauses, c->transfers_of_all,
-            c->changes_of_limits, c->losses, c->unfit_stores, c->time_skips);
+            c->lost_engines, c->comparisons, c->wrong_rows, c->hints, c->hint_faults, c->pauses,
+            c->transfers_of_all, c->changes_of_limits, c->losses, c->unfit_stores, c->time_skips);
     sim_marks_print(&c->marks, out);
 }
 

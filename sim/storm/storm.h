@@ -9,6 +9,7 @@
  *   draw.c      chooses random limits, delays and rates for the run; limits are often small
  *   machine.c   stores that start, stop, crash and start again
  *   wire.c      messages between stores: slow, lost, or cut off
+ *   hints.c     hints for followers that are lost, late, corrupt, or for another entry
  *   client.c    requests; op.c sends them, history.c records them
  *   exactly_once.c  exactly-once writes, several at a time, some of them sent more than once
  *   system.c    writes to region 1: system rows, timestamps, namespaces
@@ -62,6 +63,7 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t losses;        /* stores that were lost and replaced (lose.c) */
     uint64_t unfit_stores;  /* stores that were unfit to lead for long (unfit.c) */
     uint64_t wrong_rows;    /* copies while a replica had a wrong row (scene_confirm.c) */
+    uint64_t hints, hint_faults;       /* used by followers; messages that hints.c has hit */
     uint64_t bad_blocks, lost_engines; /* bad_blocks.c */
     uint64_t time_skips;               /* how many times all clocks were set ahead (clock.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */

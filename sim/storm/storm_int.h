@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "base/prng.h"
 #include "promise.h"
+#include "region/message.h"
 #include "region/region.h"
 #include "sim_check/history.h"
 #include "sim_check/writes.h"
@@ -505,8 +506,19 @@ bool storm_has_only_voter(const struct storm_machine *m);
 /* Sets all clocks ahead by `stamps_ahead_ns` in total, so that no recorded stamp is in the future any more. */
 void storm_clock_skip_ahead(struct storm *s);
 
+/* ---- hints.c ---- */
+
+/* Decides whether the hints of the batch that promises_add() has just seen meet faults. */
+bool storm_hints_are_hit(struct storm *s);
+/* Gives a fault to `m`, if it has hints; it may then point into `room`. False: it must be removed from its batch. */
+bool storm_hints_hit(struct storm *s, const struct region_batch_reader *batch,
+                     struct region_message *m, struct buf *room);
+
 /* ---- wire.c ---- */
 
+/* Takes over a batch, which arrives after `ns`, out of order. */
+void storm_wire_send_late(struct storm *s, uint64_t from, uint64_t to, struct buf *body,
+                          uint64_t ns);
 void storm_wire_send(void *machine, uint64_t store, struct buf *body); /* region_transport.send */
 /* Drops the messages from one store to another for `ns`. `ns` 0 ends a cut. */
 void storm_wire_cut(struct storm *s, uint64_t from, uint64_t to, uint64_t ns);

@@ -61,8 +61,7 @@ static uint64_t distance_ns(struct storm *s, const struct message *m)
     return *busy_until - now + s->draw.wire.far_ns;
 }
 
-/* Sends a batch of messages. `body` NULL: reports to the receiver that the sender's connections have ended. */
-static void send(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
+static struct message *message_new(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
 {
     struct message *m = must_calloc(1, sizeof *m);
     m->storm = s;
@@ -75,6 +74,21 @@ static void send(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
     m->timer.fire = arrive;
     list_push_back(&s->messages, &m->node);
     m->held = machine_of(s, to)->world == NULL;
+    return m;
+}
+
+void storm_wire_send_late(struct storm *s, uint64_t from, uint64_t to, struct buf *body,
+                          uint64_t ns)
+{
+    struct message *m = message_new(s, from, to, body);
+    if (!m->held)
+        env_timer_start(machine_of(s, to)->env, &m->timer, ns);
+}
+
+/* Sends a batch of messages. `body` NULL: reports to the receiver that the sender's connections have ended. */
+static void send(struct storm *s, uint64_t from, uint64_t to, struct buf *body)
+{
+    struct message *m = message_new(s, from, to, body);
     if (m->held)
         return;
     uint64_t at = storm_now(s) > s->congested_until[to] ? storm_now(s) : s->congested_until[to];
@@ -119,21 +133,22 @@ static bool passes(struct storm *s, uint64_t store, const struct region_message 
            (s->filter == NULL || s->filter->passes(s->filter, store, m));
 }
 
-/* Removes the messages that a scene withholds from a valid batch to `store`. */
-static void drop_messages(struct storm *s, uint64_t store, struct buf *body)
+/* Removes the messages that a scene withholds from a valid batch to `store`, and gives faults to its hints. */
+static void drop_messages(struct storm *s, uint64_t store, bool hits_hints, struct buf *body)
 {
     struct region_batch_reader reader = { 0 };
     struct region_message m;
-    struct buf rest = { 0 };
+    struct buf rest = { 0 }, room = { 0 };
     err_t rc = region_batch_open(&reader, buf_bytes(body), NULL);
     if (rc == ERR_OK)
         rc = region_batch_begin(&rest, reader.from_store, reader.to_store, reader.hlc);
     while (rc == ERR_OK && (rc = region_batch_next(&reader, &m, NULL)) == ERR_OK)
-        if (passes(s, store, &m))
+        if (passes(s, store, &m) && (!hits_hints || storm_hints_hit(s, &reader, &m, &room)))
             rc = region_batch_add(&rest, &m);
     if (rc != ERR_NOT_FOUND || region_batch_end(&rest, &reader.status) != ERR_OK)
         abort();
     region_batch_reader_free(&reader);
+    buf_free(&room);
     buf_free(body);
     *body = rest;
 }
@@ -175,8 +190,9 @@ void storm_wire_send(void *machine, uint64_t store, struct buf *body)
         buf_free(body);
         return;
     }
-    if (store == s->muted.store || s->filter != NULL || storm_now(s) < s->heals_at_ns)
-        drop_messages(s, store, body);
+    bool hits_hints = storm_hints_are_hit(s);
+    if (hits_hints || store == s->muted.store || s->filter != NULL || storm_now(s) < s->heals_at_ns)
+        drop_messages(s, store, hits_hints, body);
     send(s, m->id, store, body);
 }
 

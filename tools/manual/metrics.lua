@@ -8,7 +8,7 @@ local SECTIONS = {
   { 'The 100 busiest namespaces and users', 'namespace user_requests user_run user_connections' },
   { 'Quotas, on the PD leader', 'quota' },
   { 'Regions and Raft replication', 'region leaders elections raft entry apply write' },
-  { 'Corruption and consistency checks', 'replicas regions_compared oldest snapshots stray disk_recent' },
+  { 'Corruption and consistency checks', 'replicas regions_compared hints oldest snapshots stray disk_recent' },
   { 'Write-ahead log, RocksDB and disk', 'log engine background disk' },
   { 'Placement driver', 'pd' },
   { 'Backups', 'pd_backup pd_changes changes' },

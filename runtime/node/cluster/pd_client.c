@@ -359,6 +359,7 @@ static void use_version(struct node_pd_client *a)
     uint32_t version = a->answered_sent_at != 0 ? a->metadata.version : a->min_version;
     region_store_omit_live_sizes(a->node->regions, version < PD_VERSION_LIVE_SIZES);
     region_store_allow_rounds(a->node->regions, version >= PD_VERSION_READ_ROUNDS);
+    region_store_allow_hints(a->node->regions, version >= PD_VERSION_HINTS);
 }
 
 /* The PD leader has accepted the heartbeat: applies the metadata in its response, and runs the operators. */

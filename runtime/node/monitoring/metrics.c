@@ -217,6 +217,12 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
             "replicas that were found to have other data than the rest: must stay 0", v->differing);
     counter(s, "flotilla_replicas_outvoted_total",
             "replicas on this store that had other data than a majority", v->outvoted);
+    counter(s, "flotilla_hints_used_total",
+            "rows that followers here did not read, because their leader had described them",
+            v->hints_used);
+    counter(s, "flotilla_hints_wrong_total",
+            "such descriptions that were corrupt, or differed from the row here: must stay 0",
+            v->hints_refused + v->hints_wrong);
     gauge(s, "flotilla_oldest_comparison_seconds",
           "age of the oldest comparison of replicas, among the regions that this node leads",
           (double)v->oldest_comparison_s);

@@ -385,6 +385,8 @@ void watch_poll_region(struct watch_poll *p)
     struct region_changes region;
     if (!find_region(p, &region))
         return;
+    if (p->request->want_previous)
+        region_changes_keep_previous(p->owner->node->regions, region.region);
     watch_limit_wait(p, period_ms(p) * MS);
     struct step *s = step_new(p);
     p->region = region.region;

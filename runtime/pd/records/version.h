@@ -27,6 +27,7 @@ enum {
     PD_VERSION_READ_ROUNDS = 8,  /* rounds between stores confirm reads */
     PD_VERSION_PLACES_IN_LINE = 8,  /* clients' transactions get places, and reserve keys */
     PD_VERSION_LOCK_AND_DECIDE = 8, /* that step of a transaction */
+    PD_VERSION_HINTS = 8,           /* followers apply with the hints of their leader */
     PD_VERSION_REWINDS =
         8, /* log entries in which versions leap; the record of restores and recoveries */
 };

@@ -374,6 +374,7 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     right->apply.changes_since = left->apply.changes_since;
     right->apply.forgotten_hlc = left->apply.forgotten_hlc;
     right->apply.merged_hlc = left->apply.merged_hlc;
+    region_hints_inherit(right, left);
     region_load_split(left, right);
     region_await_election(right, /* term */ 1);
     request_entries(right);
@@ -389,6 +390,7 @@ static void merge_applied(struct region_store *rs, struct region_admin *admin)
     struct region *left = admin->region, *right = admin->merged;
     assert(right == region_right_neighbour(left));
     region_load_merged(left, right);
+    region_hints_inherit(left, right);
     if (left->apply.changes_since < right->apply.changes_since)
         left->apply.changes_since = right->apply.changes_since;
     if (left->apply.forgotten_hlc < right->apply.forgotten_hlc)

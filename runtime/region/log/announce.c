@@ -35,7 +35,8 @@ err_t region_announce_propose(struct region *r, struct raft_ent *ent, uint64_t n
     if (!may_wait(r))
         return raft_propose(r->raft, ent, 1);
     if (!list_linked(&a->node) || is_step_due(r, now)) {
-        raft_announce(r->raft, raft_commit(r->raft));
+        region_hints_send(r);
+        raft_announce(r->raft, r->applied);
         a->since = now;
         a->bytes = 0;
         list_remove(&a->node);
@@ -48,6 +49,7 @@ err_t region_announce_propose(struct region *r, struct raft_ent *ent, uint64_t n
 static void announce_all(struct region *r)
 {
     list_remove(&r->announce.node);
+    region_hints_send(r);
     raft_announce(r->raft, UINT64_MAX);
     region_schedule(r);
 }

@@ -6,6 +6,7 @@
  *
  * 1. Only the commit index waits. Entries are sent, synced and counted as always.
  * 2. The next step leaves with an entry, within four ticks or limits.announce_bytes. After five ticks it leaves alone.
+ *    It has the entries that the leader has applied, so that their hints go first (hints.h).
  * 3. Only plain writes of keys wait. Any other entry is announced when it is committed, with all before it.
  * 4. Nothing waits in a region whose followers request read indexes. */
 #pragma once
@@ -27,6 +28,7 @@ struct region_announcer {
     struct list waiting; /* struct region with entries that are not announced, by `since` */
     /* entries that this store has proposed in this tick, and in the one before; large ones count more */
     uint32_t entries, entries_before;
+    bool gives_hints; /* region_store_allow_hints() */
 };
 
 /* Proposes an entry that has only plain writes of keys. Returns what raft_propose() does. */

@@ -265,6 +265,8 @@ static err_t add_task(struct region_apply_batch *batch, struct region_apply_task
         uint32_t slot;
         rc = t->admin ? region_admin_prepare(t->region, &ent, &slot)
                       : add_entry(batch, t->region, &ent, &slot);
+        if (rc == ERR_OK && !t->admin)
+            region_hints_add(t->region, t->entries[i]);
         if (i == 0)
             t->slot = slot;
     }
@@ -336,6 +338,7 @@ static void task_applied(struct region_store *rs, struct region_apply_task *t)
             r->led_term = entry->term;
         if (storage_apply_has_skipped(rs->applier.batch.apply, t->slot + i))
             r->apply.changes_since = r->applied_hlc;
+        region_hints_applied(r, entry, t->slot + i);
         region_changes_report(r, t->slot + i);
         region_propose_applied(r, entry, t->slot + i);
     }

@@ -34,6 +34,10 @@ MUST_USE err_t region_changes_at(struct region_store *rs, const struct region_co
 /* Raises `forgotten` of the key's region to `stamp`, because a change with this stamp is no longer known. */
 void region_changes_forget(struct region_store *rs, uint32_t ns, struct bytes key, uint64_t stamp);
 
+/* Lets the followers of a region that region_changes_at() has just found report `previous` values too, for
+ * limits.previous_ticks. One of them may be the next leader. */
+void region_changes_keep_previous(struct region_store *rs, uint64_t region);
+
 /* True if the region may have unlisted tombstones (txn/row.h). This is known like its size: from the applied steps,
  * from the leader, or from a measurement. */
 bool region_has_unlisted(struct region_store *rs, uint64_t id);

@@ -47,8 +47,10 @@ void region_entry_unref(struct region_entry *entry)
     if (entry == NULL)
         return;
     assert(entry->refs > 0);
-    if (--entry->refs == 0)
-        free(entry);
+    if (--entry->refs > 0)
+        return;
+    free(entry->hints);
+    free(entry);
 }
 
 struct region_entry *region_entry_of(const void *data)

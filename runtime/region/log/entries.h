@@ -3,8 +3,8 @@
  *   region_entries   [ 41 | 42 | 43 | 44 ]     the newest entries of its log, without gaps
  *   region_window    [ 7 | 8 | 9 ]             entries that were read back from the log (log_window.c)
  *
- * An entry does not change after it was filled in. References are counted on the loop thread. A job in a lane may read
- * an entry as long as the loop thread holds a reference. */
+ * An entry does not change after it was filled in, but it may get hints. References are counted on the loop thread. A
+ * job in a lane may read an entry as long as the loop thread holds a reference. */
 #pragma once
 
 #include "base/buf.h"
@@ -15,6 +15,8 @@ struct region_entry {
     uint32_t refs, len;
     raft_term term;
     raft_index index;
+    uint8_t *hints; /* owned; NULL: none have arrived (hints.h) */
+    uint32_t hints_len;
     uint8_t type; /* enum raft_ent_type */
     uint8_t data[];
 };

@@ -30,7 +30,7 @@ static const uint8_t type_of_wire[] = {
     [19] = REGION_MSG_MEMBER,    [20] = REGION_MSG_SIZE,
     [21] = REGION_MSG_KEEP,      [22] = REGION_MSG_ASK,
     [23] = REGION_MSG_SUM,       [24] = REGION_MSG_OUTVOTED,
-    [25] = REGION_MSG_RELEASE,
+    [25] = REGION_MSG_RELEASE,   [26] = REGION_MSG_HINTS,
 };
 enum { TYPES = sizeof type_of_wire / sizeof *type_of_wire };
 
@@ -50,7 +50,7 @@ static bool has_entries(uint8_t type)
 
 static bool has_rows(uint8_t type)
 {
-    return type == REGION_MSG_PART || type == REGION_MSG_SIZE;
+    return type == REGION_MSG_PART || type == REGION_MSG_SIZE || type == REGION_MSG_HINTS;
 }
 
 /* ---- Writing ----------------------------------------------------------------------------------------------------- */

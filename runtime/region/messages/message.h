@@ -13,8 +13,8 @@
  * 2. All numbers except `ctx` and `snapshot_id` are below 2^63, and so is the index of the last entry. So Raft can add
  *    to them without overflow.
  * 3. Only appends and proposals have entries. A snapshot message has a snapshot, and no other message has one. The
- *    snapshot's index is not 0, and its configuration is valid and has a voter. Only REGION_MSG_PART and
- *    REGION_MSG_SIZE have `rows`.
+ *    snapshot's index is not 0, and its configuration is valid and has a voter. Only REGION_MSG_PART,
+ *    REGION_MSG_SIZE and REGION_MSG_HINTS have `rows`.
  * 4. A count is compared with its limit before memory is allocated for it.
  * 5. The question and the answer of a round consist of whole items, and at most REGION_ROUND_ITEMS_MAX.
  *
@@ -52,6 +52,8 @@ enum region_message_type {
     REGION_MSG_SUM,
     REGION_MSG_OUTVOTED,
     REGION_MSG_RELEASE,
+    /* `part.rows` has the hints of the entries from raft.index on (hints.h); with raft.reject: one was wrong */
+    REGION_MSG_HINTS,
 };
 
 /* A part of a snapshot. */

@@ -24,7 +24,7 @@ static const uint8_t sent_types[] = {
     REGION_MSG_FETCH,        REGION_MSG_PART,    REGION_MSG_REMOVED,
     REGION_MSG_MEMBER,       REGION_MSG_SIZE,    REGION_MSG_KEEP,
     REGION_MSG_ASK,          REGION_MSG_SUM,     REGION_MSG_OUTVOTED,
-    REGION_MSG_RELEASE
+    REGION_MSG_RELEASE,      REGION_MSG_HINTS
 };
 enum { TYPES = sizeof sent_types };
 enum { BATCH_MESSAGE = 4 }; /* field number in RaftBatch */
@@ -125,7 +125,7 @@ static void draw_message(struct prng *p, uint8_t type, struct drawn *d)
     }
     d->m.part = (struct region_part){ .snapshot_id = prng_u64(p), .number = draw_number(p) };
     d->m.part.last = prng_chance(p, 1, 2);
-    if (type == REGION_MSG_PART || type == REGION_MSG_SIZE)
+    if (type == REGION_MSG_PART || type == REGION_MSG_SIZE || type == REGION_MSG_HINTS)
         d->m.part.rows = bytes_from(d->text, prng_below(p, TEXT));
 }
 
@@ -248,7 +248,8 @@ enum {
     WIRE_APPEND = 2,
     WIRE_SNAPSHOT = 8,
     WIRE_PART = 17,
-    WIRE_SIZE = 20
+    WIRE_SIZE = 20,
+    WIRE_HINTS = 26
 }; /* values of RaftMessage.type */
 
 /* Returns true if message.c must accept the message. Repeats its rules, for comparison. */
@@ -269,7 +270,8 @@ static bool message_sane(const Flotilla__Raft__RaftMessage *p)
     for (size_t i = 0; i < p->n_entries; i++)
         if (p->entries[i]->type > 1 || p->entries[i]->term > INT64_MAX)
             return false;
-    return (p->rows.len == 0 || p->type == WIRE_PART || p->type == WIRE_SIZE) &&
+    return (p->rows.len == 0 || p->type == WIRE_PART || p->type == WIRE_SIZE ||
+            p->type == WIRE_HINTS) &&
            (s != NULL) == (p->type == WIRE_SNAPSHOT) &&
            (s == NULL || (s->index > 0 && s->index <= INT64_MAX && s->term <= INT64_MAX &&
                           s->conf != NULL && conf_sane(s->conf)));
@@ -534,7 +536,7 @@ TEST(batch_refuses_invalid_messages)
     } rows[] = {
         { 9, "", ERR_OK },
         { 0, "", ERR_CORRUPTION },                          /* no type */
-        { 26, "", ERR_CORRUPTION },                         /* an unknown type */
+        { 27, "", ERR_CORRUPTION },                         /* an unknown type */
         { 17, "b2010141", ERR_OK },                         /* a part may have rows */
         { 16, "b2010141", ERR_CORRUPTION },                 /* a fetch must not have rows */
         { 17, "a00180808080808080808001", ERR_CORRUPTION }, /* part 2^63 */

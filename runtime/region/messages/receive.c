@@ -342,6 +342,10 @@ static void handle_message(struct region_store *rs, uint64_t store, struct regio
         if (r != NULL)
             region_kept_size_receive(r, m);
         return;
+    case REGION_MSG_HINTS:
+        if (r != NULL)
+            region_hints_receive(r, store, m);
+        return;
     case REGION_MSG_KEEP:
     case REGION_MSG_ASK:
     case REGION_MSG_SUM:

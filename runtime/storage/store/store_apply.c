@@ -41,6 +41,10 @@ struct item {
     uint32_t first, count;      /* its commands in apply->commands */
     uint32_t changes_end;       /* how many changes apply->steps had after it */
     struct txn_growth growth;
+    bool gives_hints;
+    struct bytes hints; /* that it takes */
+    size_t hints_end;   /* the length of apply->hints after it */
+    struct txn_hint_counts hint_counts;
 };
 
 /* New metadata of a region. */
@@ -82,6 +86,7 @@ struct storage_apply {
     bool any_values;         /* at least one result owns a value, which must be freed */
     bool has_steps;          /* a command of the decoded items is a COMMAND_TXN */
     struct txn_batch *steps; /* NULL until one was */
+    struct buf hints;        /* that the items have given */
 };
 
 struct storage_apply *storage_apply_new(struct storage *store)
@@ -98,6 +103,7 @@ void storage_apply_reset(struct storage_apply *apply)
     if (apply->has_steps)
         txn_batch_reset(apply->steps);
     buf_clear(&apply->meta_bytes);
+    buf_clear(&apply->hints);
     apply->count = apply->command_count = apply->meta_count = apply->snap_count = 0;
     apply->bytes = 0;
     apply->decoded = apply->versioned = apply->misplaced = apply->size_count = 0;
@@ -111,6 +117,7 @@ void storage_apply_free(struct storage_apply *apply)
     storage_apply_reset(apply);
     buf_free(&apply->meta_bytes);
     buf_free(&apply->probe);
+    buf_free(&apply->hints);
     txn_batch_free(apply->steps);
     free(apply->items);
     free(apply->commands);
@@ -145,6 +152,18 @@ void storage_apply_expect_range(struct storage_apply *apply, const struct storag
     struct item *item = &apply->items[apply->count - 1];
     item->has_range = true;
     item->range = *range;
+}
+
+void storage_apply_give_hints(struct storage_apply *apply)
+{
+    assert(apply->count > 0 && !apply->ran);
+    apply->items[apply->count - 1].gives_hints = true;
+}
+
+void storage_apply_take_hints(struct storage_apply *apply, struct bytes hints)
+{
+    assert(apply->count > 0 && !apply->ran);
+    apply->items[apply->count - 1].hints = hints;
 }
 
 void storage_apply_alone(struct storage_apply *apply)
@@ -391,6 +410,19 @@ static void note_missing_changes(struct storage *store, const struct storage_ran
     storage_changes_add_note(store, &note);
 }
 
+/* A store with holes may skip requests, and so needs other keys than the other replicas. */
+static void begin_hints(struct storage_apply *apply, const struct item *item)
+{
+    if (!apply->has_steps || apply->store->guard.has_holes ||
+        (!item->gives_hints && item->hints.len == 0))
+        return;
+    struct txn_hints hints = { .name = txn_hints_name(item->region, item->term, item->index),
+                               .in = item->hints,
+                               .out = item->gives_hints ? &apply->hints : NULL,
+                               .out_max = apply->hints.len + item->data.len };
+    txn_batch_begin_hints(apply->steps, hints);
+}
+
 /* Applies one log entry: runs its commands, copies or merges deduplication records if the entry splits or merges
  * regions, and advances the applied index. */
 static err_t apply_item(struct storage *store, struct storage_apply *apply, struct item *item,
@@ -400,6 +432,7 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
     store->apply->stamp = item->hlc;
     store->apply->leap = item->count > 0 ? command_entry_leap(item->data) : 0;
     apply->newest = item->hlc > apply->newest ? item->hlc : apply->newest;
+    begin_hints(apply, item);
     for (uint32_t done = 0, count; done < item->count && rc == ERR_OK; done += count) {
         struct command_with_result *request = &apply->commands[item->first + done];
         count = 1;
@@ -416,6 +449,8 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
     if (item->has_skipped)
         note_missing_changes(store, item->has_range ? &item->range : NULL, item->hlc);
     if (apply->has_steps) {
+        item->hint_counts = txn_batch_end_hints(apply->steps);
+        item->hints_end = apply->hints.len;
         apply_note_steps(store->apply);
         txn_batch_changes(apply->steps, &item->changes_end);
         item->growth = txn_batch_take_growth(apply->steps);
@@ -485,6 +520,7 @@ static err_t refuse_item(struct storage *store, struct storage_apply *apply, str
 {
     bool changes_system = false;
     apply_undo(store->apply);
+    buf_clear(&apply->hints);
     for (const struct item *item = apply->items; item <= last; item++) {
         sessions_unload(store->apply->sessions, item->region);
         for (uint32_t i = item->first; i < item->first + item->count; i++) {
@@ -637,6 +673,15 @@ const struct txn_change *storage_apply_changes(const struct storage_apply *apply
     uint32_t first = slot > 0 ? item_of(apply, slot - 1)->changes_end : 0, all;
     *count = item_of(apply, slot)->changes_end - first;
     return *count > 0 ? txn_batch_changes(apply->steps, &all) + first : NULL;
+}
+
+struct storage_hints storage_apply_hints(const struct storage_apply *apply, uint32_t slot)
+{
+    const struct item *item = item_of(apply, slot);
+    size_t start = slot > 0 ? item[-1].hints_end : 0, len = item->hints_end - start;
+    return (struct storage_hints){ bytes_from(len > 0 ? apply->hints.data + start : NULL, len),
+                                   item->hint_counts.used, item->hint_counts.refused,
+                                   item->hint_counts.wrong };
 }
 
 /* Only for estimates: a COMMAND_CAS carries the rows of namespaces with a merge function, but also any value. */
