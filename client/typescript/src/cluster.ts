@@ -33,9 +33,9 @@ export interface Namespace {
 export interface Request<R extends Reply> {
   method: number;
   response: Decoder<R>;
-  /** Called for each attempt, with the cached region of `key`. */
   /** Of a transaction's last conflict. */
   place?: bigint | undefined;
+  /** Called for each attempt, with the cached region of `key`. */
   encode(writer: BinaryWriter, context: Context, region: Region | undefined): BinaryWriter;
   /** The request goes to the leader of `key` in this namespace. */
   namespace?: Namespace;
