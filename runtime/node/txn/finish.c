@@ -129,6 +129,7 @@ static void finish_primary_soon(struct finish *f)
     }
     must(map_put_u64(&t->riders, f->region, f, NULL));
     env_timer_start(t->node->env, &f->timer, t->limits->ride_ms * MS);
+    txn_turn_note_delay(f->turn, &f->timer);
 }
 
 void txn_finish_stop(struct node_txn *t)

@@ -134,6 +134,7 @@ struct txn_turn {
     uint32_t behind;         /* in how many queues it is not the first */
     struct txn_pause *pause; /* valid while it is behind */
     struct env_timer timer;  /* runs from then on */
+    struct env_timer *delay; /* of txn_turn_note_delay(); may be NULL */
 };
 
 static void turn_end(struct env_timer *timer)
@@ -161,8 +162,10 @@ bool txn_turn_take(struct node_txn *t, const struct txn_request *r, struct txn_p
             continue;
         join(&t->turns, r->message->namespace_id, op->key, own, &own->places);
         own->behind += !is_first(own->places);
-        if (!is_first(own->places))
-            txn_finish_hurry(t, r->message->namespace_id, r->primary);
+        const struct txn_turn *first =
+            container_of(own->places->queue->places.next, struct txn_place, link)->owner;
+        if (first->delay != NULL && env_timer_active(first->delay))
+            env_timer_start(t->node->env, first->delay, 0);
     }
     if (own->behind == 0)
         env_timer_start(t->node->env, &own->timer, t->limits->turn_ms * MS);
@@ -175,6 +178,12 @@ bool txn_turn_is_awaited(const struct txn_turn *turn)
         if (p->link.next != &p->queue->places)
             return true;
     return false;
+}
+
+void txn_turn_note_delay(struct txn_turn *turn, struct env_timer *delay)
+{
+    if (turn != NULL)
+        turn->delay = delay;
 }
 
 void txn_turn_free(struct txn_turn *turn)

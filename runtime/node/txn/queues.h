@@ -26,4 +26,7 @@ bool txn_turn_take(struct node_txn *t, const struct txn_request *r, struct txn_p
                    struct txn_turn **turn);
 /* True if another transaction is queued behind it. NULL is allowed. */
 bool txn_turn_is_awaited(const struct txn_turn *turn);
+/* A transaction that queues behind the turn fires `delay` early, if that runs. It must outlive the turn, which may be
+ * NULL. */
+void txn_turn_note_delay(struct txn_turn *turn, struct env_timer *delay);
 void txn_turn_free(struct txn_turn *turn); /* NULL is allowed */

@@ -386,6 +386,32 @@ TEST(attempt_in_doubt_keeps_its_locks_although_its_primary_is_taken)
     end_with("a=1 y=0 z=1 ");
 }
 
+/* The last transaction has its primary in another region of the same store, and shares only "z" with the first. */
+TEST(request_that_needs_a_key_does_not_wait_for_a_delayed_finish)
+{
+    const struct bytes low = bytes_from("\0\0\0\2a", 5), middle = bytes_from("\0\0\0\2c", 5);
+    struct region_info info;
+    start();
+    CHECK(replicas_split_at(cluster, middle));
+    sim_cluster_run(cluster, 3 * SECOND);
+    CHECK_EQ(leader_of(cluster, low, &info), leader_of(cluster, middle, &info));
+    for (unsigned i = 0; i < STORES; i++) {
+        struct txn_limits *limits = sim_cluster_txn_limits(cluster, i);
+        limits->busy_attempts = 0;
+        limits->ride_ms = limits->turn_ms = 900;
+    }
+    PbRawGetRequest *get = PB(RawGetRequest, .namespace_id = NS, .key = PB_TEXT("a"));
+    const void *requests[] = { get, TXN(PUT("a", "2")), TXN(PUT("a", "2"), PUT("y", "2")),
+                               TXN(PUT("d", "2"), PUT("z", "2")) };
+    for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
+        sim_cluster_run(cluster, SECOND);
+        commit(TXN(PUT("a", "1"), PUT("z", "1")), ERR_OK);
+        sim_cluster_run(cluster, 100 * MS);
+        CHECK(begin(requests[i] == get ? NET_RAW_GET : NET_TXN, requests[i])->len > 0);
+    }
+    end_with("a=1 d=2 y=2 z=2 ");
+}
+
 /* ---- Contention ---- */
 
 static uint64_t version_of(const char *key)
