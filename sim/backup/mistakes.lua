@@ -9,7 +9,7 @@ return {
   },
   {
     name = 'a later backup counts as a gap', module = 'repository.standby.update',
-    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 160,
+    old = 'has_changes and ENDED_MS or LATER_MS', new = '0', shows_as = 'the standby loads the backup', seed = 186,
   },
   {
     name = 'a journal entry is dropped half applied', module = 'repository.standby.journal',
@@ -18,7 +18,7 @@ return {
   },
   {
     name = 'a standby passes over the changes of users and rules', module = 'repository.standby.protection',
-    old = 'if stamp then learn', new = 'if false then learn', shows_as = 'a row before the', seed = 4,
+    old = 'if stamp then learn', new = 'if false then learn', shows_as = 'a row before the', seed = 5,
   },
   {
     name = 'the journal ignores the bounds of the rules', module = 'repository.standby.journal',
@@ -27,11 +27,11 @@ return {
   {
     name = 'the stores may drop changes that are not saved', module = 'repository.report',
     old = 'keep_after = self.keep_after or', new = 'keep_after = self.keep_after and self.keep_after + 2 ^ 36 or',
-    shows_as = 'although no limit was reached', seed = 7,
+    shows_as = 'although no limit was reached', seed = 8,
   },
   {
     name = 'a chain goes on without its receipt', module = 'repository.follow',
-    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 14, stress = 'rollbacks',
+    old = 'if not is_proven then', new = 'if false then', shows_as = 'is listed, and restores', seed = 36, stress = 'rollbacks',
   },
   {
     name = 'SIGTERM saves nothing', module = 'repository.follow',
@@ -39,30 +39,30 @@ return {
   },
   {
     name = 'a switchover does not wait for pending writes', module = 'switchover',
-    old = 'store.pending > 0', new = 'false', shows_as = 'before the last write', seed = 11, stress = 'pending writes',
+    old = 'store.pending > 0', new = 'false', shows_as = 'before the last write', seed = 12, stress = 'pending writes',
   },
   {
     name = 'a second process begins its own chain', module = 'repository.follow',
-    old = 'local is_open = ', new = 'local is_open = false and ', shows_as = 'a second chain', seed = 22,
+    old = 'local is_open = ', new = 'local is_open = false and ', shows_as = 'a second chain', seed = 23,
   },
   {
     name = 'a backup gets its manifest although the cluster has refused the receipt', module = 'repository.run',
-    old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 84,
+    old = "cli.fail(native.FAILED, 'no store", new = "return nil, ('", shows_as = 'is listed, and restores', seed = 107,
     stress = 'rollbacks within a backup',
   },
   {
     name = 'a backup without a receipt is not announced', module = 'repository.run',
     old = '  local function confirm()', new = 'if not id then return nil end local function confirm()',
-    shows_as = 'is listed, and restores', seed = 123, stress = 'rollbacks within a backup',
+    shows_as = 'is listed, and restores', seed = 189, stress = 'rollbacks within a backup',
   },
   {
     name = 'a process that joins a chain dates it by an earlier present', module = 'repository.follow',
     old = 'stamps.ms_of(chain.start), present.ms)', new = 'stamps.ms_of(chain.start), present.ms - 1000)',
-    shows_as = 'a wrong time', seed = 5,
+    shows_as = 'a wrong time', seed = 21,
   },
   {
     name = 'a chain goes on over a forgotten backup whose manifest is still to come', module = 'repository.follow',
-    old = 'if not stamp or stamp <', new = 'if true or stamp <', shows_as = 'is listed, and restores', seed = 41,
+    old = 'if not stamp or stamp <', new = 'if true or stamp <', shows_as = 'is listed, and restores', seed = 46,
     stress = 'rollbacks within a backup',
   },
   {
@@ -71,26 +71,26 @@ return {
   },
   {
     name = 'the barrier is rounded down', module = 'switchover',
-    old = 'math.floor(highest / 1000) + 1', new = 'math.floor(highest / 1000)', shows_as = 'before the last write', seed = 11,
+    old = 'math.floor(highest / 1000) + 1', new = 'math.floor(highest / 1000)', shows_as = 'before the last write', seed = 12,
     stress = 'pending writes',
   },
   {
     name = 'a stop of writes relies on an earlier check of the files', module = 'repository.base',
-    old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 20,
+    old = 'return stop ~= nil and', new = 'return false and', shows_as = 'the repository lacks writes', seed = 24,
     stress = 'damages before a switchover',
   },
   {
     name = 'a backup compares the files with an earlier status', module = 'repository.run',
     old = 'forgotten_stamp(r, file, status)\n  made', new = 'forgotten_stamp(r, last_changes(r), status)\n  made',
-    shows_as = 'tells of a rollback', seed = 75, stress = 'slow listings',
+    shows_as = 'tells of a rollback', seed = 108, stress = 'slow listings',
   },
   {
     name = 'a follower that is behind waits for its next round', module = 'repository.follow',
-    old = 'is_behind = is_queue_full(f)', new = 'is_behind = false', shows_as = 'does not catch up', seed = 4, stress = 'small queues',
+    old = 'is_behind = is_queue_full(f)', new = 'is_behind = false', shows_as = 'does not catch up', seed = 7, stress = 'small queues',
   },
   {
     name = 'only a listed backup makes a gap count', module = 'repository.follow', shows_as = 'the status hides the gap',
-    old = 'or f.report.status.repository == f.repo.place.name\n', new = '\n', seed = 14, stress = 'a loss after the first backup',
+    old = 'or f.report.status.repository == f.repo.place.name\n', new = '\n', seed = 21, stress = 'a loss after the first backup',
   },
   {
     name = 'the receipt of a second process hides a rollback', module = 'repository.follow', shows_as = 'a new chain', seed = 19,
@@ -98,7 +98,7 @@ return {
   },
   {
     name = 'a backup takes the last good one for forgotten', module = 'repository.run',
-    old = 'name and name < backup.name', new = 'name and name <= backup.name', shows_as = 'tells of a rollback', seed = 1,
+    old = 'name and name < backup.name', new = 'name and name <= backup.name', shows_as = 'tells of a rollback', seed = 4,
     stress = 'backups without receipts',
   },
   {
