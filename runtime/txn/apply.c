@@ -43,11 +43,21 @@ static struct cursor ops_of(const struct run *r)
     return (struct cursor){ .rest = r->step.ops };
 }
 
+/* True if the op may read the key's value, or write it again: in the row, or in its history. */
+static bool may_need_value(const struct run *r, const struct txn_op *op)
+{
+    bool replaces = op->write == TXN_WRITE_PUT || op->write == TXN_WRITE_DELETE;
+    return r->step.keeps_history || op->sets_timer || op->check == TXN_CHECK_VALUE ||
+           (op->write != 0 && (!replaces || txn_step_locks(r->step.kind)));
+}
+
 static bool next_op(const struct run *r, struct cursor *c)
 {
     if (c->rest.len == 0 || !txn_take_op(&c->rest, &c->op))
         return false;
     c->slot = txn_slot_of(r->batch, r->ns, c->op.key, c->op.has_no_row);
+    if (may_need_value(r, &c->op))
+        txn_slot_replace_hint(r->batch, c->slot);
     return true;
 }
 

@@ -13,7 +13,6 @@
 enum {
     NS_BYTES = 4,
     KEPT_SLOTS_MAX = 4096, /* a reset frees larger tables */
-    HINTS_PER_CHECK = 64,
 };
 
 struct txn_batch {
@@ -27,7 +26,7 @@ struct txn_batch {
     uint32_t change_count, change_cap;
     struct txn_growth growth;
     struct txn_hints hints;
-    uint64_t entry, hinted_rows; /* counts */
+    uint64_t entry; /* a count */
     struct buf encoded;
     err_t rc; /* the first error of `rows` */
     struct err error;
@@ -159,16 +158,23 @@ struct txn_hint_counts txn_batch_end_hints(struct txn_batch *b)
     return counts;
 }
 
+static bool check_hint(struct txn_batch *b, const struct txn_slot *s, const struct txn_row *hint,
+                       const struct txn_row *own)
+{
+    return txn_hints_check(&b->hints, hint, s->damaged ? NULL : own, &b->encoded);
+}
+
 /* Like read_row(), but reads only a sample of the rows that have a hint. */
 static struct txn_row hinted_row(struct txn_batch *b, struct txn_slot *s,
                                  const struct txn_row *hint)
 {
-    if (b->rows.checks_claims || ++b->hinted_rows % HINTS_PER_CHECK == 0) {
+    if (b->rows.checks_claims || b->hints.is_sample) {
         struct txn_row own = read_row(b, s);
-        if (!txn_hints_check(&b->hints, hint, &own, &b->encoded))
+        if (!check_hint(b, s, hint, &own))
             return own;
     }
     b->hints.counts.used++;
+    s->is_hinted = true;
     return *hint;
 }
 
@@ -221,15 +227,33 @@ struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key,
     if (is_new)
         fill_slot(b, s, has_hint ? hinted_row(b, s, &hint) : read_row(b, s));
     else if (has_hint)
-        txn_hints_check(&b->hints, &hint, &s->row, &b->encoded);
+        check_hint(b, s, &hint, &s->row);
     txn_hints_give(&b->hints, name, s->damaged ? NULL : &s->row);
     return s;
+}
+
+void txn_slot_replace_hint(struct txn_batch *b, struct txn_slot *s)
+{
+    if (!s->is_hinted || !txn_slot_lacks_value(s))
+        return;
+    assert(!s->row_changed);
+    struct txn_row own = read_row(b, s);
+    check_hint(b, s, &s->row, &own);
+    s->is_hinted = false;
+    fill_slot(b, s, own);
+}
+
+/* The result is valid until the next read. */
+static struct bytes read_value(struct txn_batch *b, struct txn_slot *s)
+{
+    assert(!s->is_hinted); /* the head of a leader must not get the value of this replica */
+    return read_row(b, s).value;
 }
 
 void txn_slot_load_value(struct txn_batch *b, struct txn_slot *s)
 {
     if (txn_slot_lacks_value(s))
-        s->row.value = txn_batch_copy(b, read_row(b, s).value);
+        s->row.value = txn_batch_copy(b, read_value(b, s));
 }
 
 void txn_slot_load_side(struct txn_batch *b, struct txn_slot *s)
@@ -245,6 +269,7 @@ const struct txn_row *txn_batch_row(struct txn_batch *b, uint32_t ns, struct byt
                                     size_t len_max)
 {
     struct txn_slot *s = txn_slot_of(b, ns, key, /* has_no_row */ false);
+    txn_slot_replace_hint(b, s);
     if (s->row.value.len <= len_max)
         txn_slot_load_value(b, s);
     return &s->row;
@@ -290,7 +315,7 @@ static struct txn_row whole_row(struct txn_batch *b, struct txn_slot *s)
 {
     struct txn_row row = s->row;
     if (txn_slot_lacks_value(s))
-        row.value = read_row(b, s).value;
+        row.value = read_value(b, s);
     return row;
 }
 

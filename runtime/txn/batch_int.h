@@ -10,6 +10,7 @@ struct txn_slot {
     struct txn_row row;
     struct bytes pending, keys; /* of the side row, after txn_slot_load_side() */
     bool damaged;               /* a row is malformed: no step changes the key */
+    bool is_hinted;             /* the key's first state is from a hint, and was not read */
     bool had_side;              /* in any earlier state, even one that was never stored */
     bool row_changed, side_changed;
     /* of `row`, when it was read or last marked as changed */
@@ -23,6 +24,9 @@ struct txn_slot {
 
 /* Reads the key's row when the batch first meets it, unless it is known to have none or there is a hint. */
 struct txn_slot *txn_slot_of(struct txn_batch *b, uint32_t ns, struct bytes key, bool has_no_row);
+/* If the value is known only from a hint, reads the row, compares it, and uses it in place of the hint. Call it before
+ * a step that may need the value has looked at the key. */
+void txn_slot_replace_hint(struct txn_batch *b, struct txn_slot *s);
 void txn_slot_mark_changed(struct txn_batch *b, struct txn_slot *s); /* its `row` */
 void txn_slot_load_value(struct txn_batch *b, struct txn_slot *s);
 void txn_slot_load_side(struct txn_batch *b, struct txn_slot *s); /* of a locked key */

@@ -6,7 +6,7 @@
 #include "model/txn_wire.h"
 #include "sized.h"
 
-enum { ROW_BYTES_MAX = 96, CHECKSUM_BYTES = 4 };
+enum { ROW_BYTES_MAX = 96, CHECKSUM_BYTES = 4, HINTS_PER_SAMPLE = 64 };
 
 uint32_t txn_hints_name(uint64_t region, uint64_t term, uint64_t index)
 {
@@ -47,7 +47,7 @@ static bool take_row(struct bytes in, struct txn_row *ret)
     if (version == 0)
         return in.len == 0;
     if (!take_varint(&in, &len) || len > TXN_VALUE_MAX || !txn_row_decode(version, in, ret) ||
-        ret->value.len > 0 || (len > 0 && !ret->live))
+        ret->value.len > 0 || ret->lock.attempt != 0 || (len > 0 && !ret->live))
         return false;
     if (len > 0)
         ret->value = (struct bytes){ .len = len };
@@ -102,8 +102,10 @@ bool txn_hints_take(struct txn_hints *h, struct bytes key, struct txn_row *ret)
     if (!take_u8(&h->in, &len) || len == 0)
         return false;
     if (take_bytes(&h->in, len, &row) && take_u32(&h->in, &checksum) &&
-        checksum == checksum_of(h, h->taken, key, row) && take_row(row, ret))
+        checksum == checksum_of(h, h->taken, key, row) && take_row(row, ret)) {
+        h->is_sample = checksum % HINTS_PER_SAMPLE == 0;
         return true;
+    }
     h->counts.refused++;
     h->in.len = 0;
     return false;
@@ -116,9 +118,10 @@ bool txn_hints_check(struct txn_hints *h, const struct txn_row *hint, const stru
     assert(scratch->len == 0);
     put_head(scratch, *hint);
     size_t len = scratch->len;
-    put_head(scratch, *own);
+    if (own != NULL)
+        put_head(scratch, *own);
     bool agrees =
-        hint->version == own->version && hint->value.len == own->value.len &&
+        own != NULL && hint->version == own->version && hint->value.len == own->value.len &&
         (own->version == 0 || bytes_equal(bytes_from(scratch->data, len),
                                           bytes_from(scratch->data + len, scratch->len - len)));
     buf_clear(scratch);

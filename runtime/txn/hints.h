@@ -25,6 +25,8 @@ struct txn_hints {
     struct buf *out; /* gets those that are given; NULL: none are */
     size_t out_max;  /* for the length of `out` */
     struct txn_hint_counts counts;
+    /* The hint that was taken last is one of the few to be compared with a read. All followers choose the same. */
+    bool is_sample;
     uint32_t taken, given, omitted; /* private: numbers of keys */
 };
 
@@ -34,6 +36,7 @@ void txn_hints_give(struct txn_hints *h, struct bytes key, const struct txn_row 
 /* Takes the hint for the entry's next key. `ret` points into the hints, and its value has only a length. False:
  * there is none. */
 MUST_USE bool txn_hints_take(struct txn_hints *h, struct bytes key, struct txn_row *ret);
-/* Compares a hint with this replica's own row, and returns true if they agree. `scratch` is and stays empty. */
+/* Compares a hint with this replica's own row, and returns true if they agree. `own` NULL: it could not be read.
+ * `scratch` is and stays empty. */
 bool txn_hints_check(struct txn_hints *h, const struct txn_row *hint, const struct txn_row *own,
                      struct buf *scratch);

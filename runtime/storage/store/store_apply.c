@@ -87,6 +87,7 @@ struct storage_apply {
     bool has_steps;          /* a command of the decoded items is a COMMAND_TXN */
     struct txn_batch *steps; /* NULL until one was */
     struct buf hints;        /* that the items have given */
+    bool has_wrong_hint;     /* so later items take none, as if the batch had ended there */
 };
 
 struct storage_apply *storage_apply_new(struct storage *store)
@@ -104,6 +105,7 @@ void storage_apply_reset(struct storage_apply *apply)
         txn_batch_reset(apply->steps);
     buf_clear(&apply->meta_bytes);
     buf_clear(&apply->hints);
+    apply->has_wrong_hint = false;
     apply->count = apply->command_count = apply->meta_count = apply->snap_count = 0;
     apply->bytes = 0;
     apply->decoded = apply->versioned = apply->misplaced = apply->size_count = 0;
@@ -417,7 +419,7 @@ static void begin_hints(struct storage_apply *apply, const struct item *item)
         (!item->gives_hints && item->hints.len == 0))
         return;
     struct txn_hints hints = { .name = txn_hints_name(item->region, item->term, item->index),
-                               .in = item->hints,
+                               .in = apply->has_wrong_hint ? BYTES("") : item->hints,
                                .out = item->gives_hints ? &apply->hints : NULL,
                                .out_max = apply->hints.len + item->data.len };
     txn_batch_begin_hints(apply->steps, hints);
@@ -450,6 +452,7 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
         note_missing_changes(store, item->has_range ? &item->range : NULL, item->hlc);
     if (apply->has_steps) {
         item->hint_counts = txn_batch_end_hints(apply->steps);
+        apply->has_wrong_hint |= item->hint_counts.wrong > 0;
         item->hints_end = apply->hints.len;
         apply_note_steps(store->apply);
         txn_batch_changes(apply->steps, &item->changes_end);
