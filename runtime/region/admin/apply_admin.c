@@ -374,6 +374,7 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     right->apply.changes_since = left->apply.changes_since;
     right->apply.forgotten_hlc = left->apply.forgotten_hlc;
     right->apply.merged_hlc = left->apply.merged_hlc;
+    right->hints.withheld_until = 0; /* the left half knows the watchers */
     region_hints_inherit(right, left);
     region_load_split(left, right);
     region_await_election(right, /* term */ 1);

@@ -49,11 +49,14 @@ static void comparison_ended(void *user)
     struct region *r = region_find(rs, c->region);
     uint64_t now = env_now(rs->env);
     unsigned differing;
-    bool has_compared = region_confirm_count(c->running, &differing) >= 2;
+    unsigned sums = region_confirm_count(c->running, &differing);
+    bool has_compared = sums >= 2;
     rs->stats.compared += has_compared;
     if (has_compared && r != NULL) {
         r->compare.last_ns = now;
         region_compare_note(r, differing);
+        if (differing == 0 && sums >= r->meta.conf.n)
+            r->hints.equal_at = c->index;
     }
     region_confirm_end(c->running);
     c->running = NULL;
@@ -69,6 +72,7 @@ static void begin_comparison(struct region *r, uint64_t now)
                                           .decided = comparison_ended,
                                           .user = rs };
     rs->comparison.region = r->meta.id;
+    rs->comparison.index = order.index;
     rs->comparison.began_ns = now;
     rs->comparison.running = region_confirm_begin(r, &order);
 }
@@ -101,9 +105,10 @@ static uint64_t age_of_comparison(struct region *r, uint64_t now)
 static bool comparison_is_due(struct region *r, uint64_t now)
 {
     uint64_t age = age_of_comparison(r, now);
+    bool may_differ = r != NULL && (r->compare.differing > 0 || region_hints_in_doubt(&r->hints));
     return age != 0 && r->meta.fence.by == 0 &&
            (age >= r->rs->config.limits.compare_s * SECOND ||
-            (r->compare.differing > 0 && age >= AGAIN_S * SECOND));
+            (may_differ && age >= AGAIN_S * SECOND));
 }
 
 /* Looks at some regions, and updates the statistics after the last one. */

@@ -3,9 +3,9 @@
  * Without a majority the difference is only reported.
  *
  * Every region is compared about once in `compare_s` (a day), by the store that leads it, and again soon after a
- * difference. A store runs one comparison at a time, and then pauses for a hundred times as long as that took, or less
- * if it leads too many regions for that. After a start, the first comparison of each region comes at a random time
- * within `compare_s`. */
+ * difference or a wrong hint (hints.h). A store runs one comparison at a time, and then pauses for a hundred times as
+ * long as that took, or less if it leads too many regions for that. After a start, the first comparison of each region
+ * comes at a random time within `compare_s`. */
 #pragma once
 
 #include "region/confirm.h"
@@ -16,6 +16,7 @@ struct region;
 struct region_comparison {
     struct region_confirmation *running; /* NULL: none */
     uint64_t region;
+    raft_index index;
     uint64_t began_ns, due_ns; /* env_now() when it began; env_now() when the next one may begin */
     size_t place;              /* index in rs->ranges of the last region that was considered */
     /* the search for the oldest comparison: the next index in rs->ranges, and the greatest age so far */

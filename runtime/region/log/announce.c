@@ -36,7 +36,9 @@ err_t region_announce_propose(struct region *r, struct raft_ent *ent, uint64_t n
         return raft_propose(r->raft, ent, 1);
     if (!list_linked(&a->node) || is_step_due(r, now)) {
         region_hints_send(r);
-        raft_announce(r->raft, r->applied);
+        bool awaits_hints = region_hints_are_given(r) && r->applied != a->applied;
+        raft_announce(r->raft, awaits_hints ? r->applied : raft_commit(r->raft));
+        a->applied = r->applied;
         a->since = now;
         a->bytes = 0;
         list_remove(&a->node);

@@ -6,7 +6,8 @@
  *
  * 1. Only the commit index waits. Entries are sent, synced and counted as always.
  * 2. The next step leaves with an entry, within four ticks or limits.announce_bytes. After five ticks it leaves alone.
- *    It has the entries that the leader has applied, so that their hints go first (hints.h).
+ *    With hints it has the entries that the leader has applied, so that their hints go first (hints.h). But followers
+ *    do not wait for a leader that has applied nothing since the last step.
  * 3. Only plain writes of keys wait. Any other entry is announced when it is committed, with all before it.
  * 4. Nothing waits in a region whose followers request read indexes. */
 #pragma once
@@ -21,6 +22,7 @@ struct region_announce {
     struct list node;      /* rs->announcer.waiting */
     uint64_t since;        /* env_now() of the last step */
     uint64_t bytes;        /* of the entries since then */
+    raft_index applied;    /* by the leader at that time */
     uint64_t prompt_until; /* rs->ticks before which nothing waits */
 };
 

@@ -7,6 +7,9 @@
 #include "base/u64.h"
 
 enum { PENDING_BYTES_MAX = 64 << 10 }; /* from this size on, hints do not wait for the next step */
+/* Parts of limits.previous_ticks, an hour. Followers are reminded of watchers every minute. A new replica waits two
+ * minutes: for such a reminder, and if it leads before that, for the watchers to come back. */
+enum { REMINDER_PARTS = 60, START_PARTS = 30 };
 
 void region_store_allow_hints(struct region_store *rs, bool allow)
 {
@@ -28,21 +31,37 @@ static void withhold(struct region *r, uint64_t ticks)
 
 void region_changes_keep_previous(struct region_store *rs, uint64_t region)
 {
-    withhold(region_find(rs, region), UINT64_MAX);
+    struct region *r = region_find(rs, region);
+    withhold(r, UINT64_MAX);
+    if (r->hints.withheld_until >
+        r->hints.told_until + rs->config.limits.previous_ticks / REMINDER_PARTS)
+        region_hints_send(r);
+}
+
+void region_hints_open(struct region *r)
+{
+    withhold(r, r->rs->config.limits.previous_ticks / START_PARTS);
 }
 
 void region_hints_inherit(struct region *r, const struct region *from)
 {
     withhold(r, withheld_ticks(from));
+    if (region_hints_in_doubt(&from->hints))
+        r->hints.wrong_at = raft_last(r->raft);
 }
 
 /* ---- Giving ---- */
 
+bool region_hints_are_given(const struct region *r)
+{
+    return r->rs->announcer.gives_hints && r->role == RAFT_LEADER && !region_is_alone(r) &&
+           r->damage == NULL && r->compare.differing == 0 && withheld_ticks(r) == 0 &&
+           !region_hints_in_doubt(&r->hints);
+}
+
 static bool gives_hints(const struct region *r, const struct region_entry *entry)
 {
-    return r->rs->announcer.gives_hints && list_linked(&r->announce.node) &&
-           r->role == RAFT_LEADER && entry->term == r->hs.term && !region_is_alone(r) &&
-           r->damage == NULL && r->compare.differing == 0 && withheld_ticks(r) == 0;
+    return list_linked(&r->announce.node) && entry->term == r->hs.term && region_hints_are_given(r);
 }
 
 void region_hints_send(struct region *r)
@@ -56,6 +75,7 @@ void region_hints_send(struct region *r)
                                           .from = r->peer,
                                           .index = h->first,
                                           .log_term = h->term,
+                                          .commit = h->equal_at,
                                           .hint = withheld_ticks(r) } };
     if (!r->rs->announcer.gives_hints || (h->pending.len == 0 && m.raft.hint == 0))
         return;
@@ -67,6 +87,7 @@ void region_hints_send(struct region *r)
         if (!link->lost && list_empty(&link->flow.line)) /* a full link is left to entries */
             region_send_to(r->rs, link->store, &m);
     }
+    h->told_until = h->withheld_until;
     buf_free(&h->pending);
 }
 
@@ -103,15 +124,30 @@ static void attach(struct region *r, raft_index index, raft_term term, struct by
     entry->hints_len = (uint32_t)hints.len;
 }
 
+static void send_reject(struct region *r, raft_id to)
+{
+    region_send(r, &(struct raft_msg){ .type = REGION_MSG_HINTS,
+                                       .from = r->peer,
+                                       .to = to,
+                                       .index = r->hints.wrong_at,
+                                       .reject = true });
+}
+
 void region_hints_receive(struct region *r, uint64_t store, const struct region_message *m)
 {
+    struct region_hints *h = &r->hints;
     struct bytes in = m->part.rows, hints;
     uint64_t len;
     if (m->raft.to != r->peer || region_meta_store(&r->meta, m->raft.from) != store)
         return;
-    if (m->raft.reject && r->role == RAFT_LEADER && r->compare.differing == 0)
-        region_compare_note(r, /* differing */ 1);
+    if (m->raft.reject) {
+        h->wrong_at = u64_max(h->wrong_at, u64_min(m->raft.index, raft_last(r->raft)));
+        return;
+    }
     withhold(r, m->raft.hint);
+    h->equal_at = u64_max(h->equal_at, u64_min(m->raft.commit, raft_last(r->raft)));
+    if (region_hints_in_doubt(h))
+        send_reject(r, m->raft.from);
     for (raft_index i = m->raft.index; take_varint(&in, &len) && take_bytes(&in, len, &hints); i++)
         attach(r, i, m->raft.log_term, hints);
 }
@@ -120,12 +156,9 @@ static void report_wrong_hint(struct region *r, raft_index index)
 {
     logger_error(r->rs->log, "this replica has another row than its leader: they will be compared",
                  logger_u64("region", r->meta.id), logger_u64("index", index));
-    if (r->role == RAFT_LEADER)
-        region_compare_note(r, /* differing */ 1);
-    else if (r->lead != RAFT_NONE)
-        region_send(r,
-                    &(struct raft_msg){
-                        .type = REGION_MSG_HINTS, .from = r->peer, .to = r->lead, .reject = true });
+    r->hints.wrong_at = u64_max(r->hints.wrong_at, index);
+    if (r->role != RAFT_LEADER && r->lead != RAFT_NONE)
+        send_reject(r, r->lead);
 }
 
 /* ---- Applying ---- */
@@ -133,7 +166,7 @@ static void report_wrong_hint(struct region *r, raft_index index)
 void region_hints_add(struct region *r, const struct region_entry *entry)
 {
     struct storage_apply *apply = r->rs->applier.batch.apply;
-    if (entry->hints != NULL)
+    if (entry->hints != NULL && !region_hints_in_doubt(&r->hints))
         storage_apply_take_hints(apply, bytes_from(entry->hints, entry->hints_len));
     else if (gives_hints(r, entry))
         storage_apply_give_hints(apply);
