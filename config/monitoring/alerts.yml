@@ -157,7 +157,7 @@ groups:
           summary: "The clock of {{ $labels.instance }} is wrong, or has jumped."
           help: "Check the machine's time synchronization (NTP) with `chronyc tracking` or `timedatectl`. See docs/reference/troubleshooting.md#clock-skew."
       - alert: FlotillaReplicasDiffer
-        expr: increase(flotilla_replicas_differing_total[1d]) > 0
+        expr: increase(flotilla_replicas_differing_total[1d]) > 0 or increase(flotilla_hints_wrong_total[1d]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has found replicas that hold different data."

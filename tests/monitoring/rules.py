@@ -68,6 +68,7 @@ HEALTHY: Series = {
         disk_unreadable
         pd_regions_in_maintenance disk_full disk_recent_damages replicas_damaged engine_stalled
         clock_suspect clock_jumps_total replicas_differing_total policy_plans_failed_total
+        hints_wrong_total
         script_budget_breaches_total pd_policy_rolled_back pd_policy_harms pd_rules_cannot_hold
         pd_rules_await_consent pd_policy_flawed
         quota_failing writes_stopped pd_pause_seconds pd_repairs_paused pd_regions_paused
@@ -145,6 +146,7 @@ CASES = [
     of_node('ClockWrong', {'clock_suspect': 1}),
     of_node('ClockWrong', {'clock_jumps_total': jump(1)}),
     of_node('ReplicasDiffer', {'replicas_differing_total': jump(1)}),
+    of_node('ReplicasDiffer', {'hints_wrong_total': jump(1)}),
     of_node('PolicyFails', {'policy_plans_failed_total': rising(1)}),
     of_node('PolicyFails', {'script_budget_breaches_total': rising(1)}),
     of_cluster('PolicyRolledBack', {'pd_policy_rolled_back': 1}),
