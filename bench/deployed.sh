@@ -62,7 +62,11 @@ start_clusters() {
   tls = { cert_file = '$dir/node/node.crt', key_file = '$dir/node/node.key', ca_file = '$dir/node/ca.crt' },"
     done
     both admin namespace create app --mode txn
+    started=$SECONDS
 }
+
+# A store gives its followers no hints in its first two minutes.
+wait_for_hints() { sleep $((SECONDS < started + 125 ? started + 125 - SECONDS : 0)); }
 
 # ---- Loads: each prints what loadgen --brief does ----
 
@@ -120,6 +124,7 @@ keys_part() {
     row get 0.6 6 get 256
     row 'get, 1 caller' - - get 1
     row 'get, 300 a second' 0.3 - get 16 --rate 300 --warm 6
+    wait_for_hints
     row put 0.7 4 put 256
     row 'put, 1 caller' - - put 1
     row 'put, 300 a second' - - put 16 --rate 300
@@ -131,6 +136,7 @@ large_part() {
     start_clusters 256MiB
     both fill || die 'the keys were not written'
     row 'get, beyond the cache' - - get 256
+    wait_for_hints
     row 'put, beyond the cache' 0.55 - put 256
 }
 
