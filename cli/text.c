@@ -121,6 +121,11 @@ bool text_parse_or_read(struct cli *cli, const char *what, const char *argument,
     return true;
 }
 
+static bool is_printable_ascii(uint8_t c)
+{
+    return c >= ' ' && c < 0x7f;
+}
+
 /* Returns the length in bytes of the character at offset `at`, and sets its width in columns. 0: no printable UTF-8
  * character begins there. */
 static size_t printable_length(struct bytes in, size_t at, int *width)
@@ -134,6 +139,26 @@ static size_t printable_length(struct bytes in, size_t at, int *width)
         return 0;
     *width = wcwidth(wide);
     return *width >= 0 ? n : 0;
+}
+
+/* Returns how many bytes from offset `at` on need no escape, whatever surrounds them. */
+static size_t plain_length(struct bytes in, size_t at, bool is_key)
+{
+    size_t end = at;
+    while (end < in.len && is_printable_ascii(in.data[end]) && in.data[end] != '\\' &&
+           !(is_key && (in.data[end] == '(' || in.data[end] == ' ')))
+        end++;
+    return end - at;
+}
+
+static void escape_byte(uint8_t c, struct buf *out)
+{
+    char text[] = "\\x00";
+    hex_print(bytes_from(&c, 1), text + 2);
+    exit_unless_ok(buf_append(out, BYTES(c == '\n'   ? "\\n"
+                                         : c == '\t' ? "\\t"
+                                         : c == '\r' ? "\\r"
+                                                     : text)));
 }
 
 static void escape(struct bytes in, size_t max, bool is_key, struct buf *out)
@@ -150,7 +175,11 @@ static void escape(struct bytes in, size_t max, bool is_key, struct buf *out)
     for (size_t i = 0; i < end;) {
         int width;
         struct bytes shown = bytes_from(in.data, end);
-        size_t n = is_key ? key_parts_show_distinct(shown, i, out) : key_parts_show(shown, i, out);
+        size_t n = plain_length(shown, i, is_key);
+        if (n > 0)
+            exit_unless_ok(buf_append(out, bytes_from(in.data + i, n)));
+        else
+            n = is_key ? key_parts_show_distinct(shown, i, out) : key_parts_show(shown, i, out);
         if (n > 0) {
             i += n;
             continue;
@@ -161,10 +190,8 @@ static void escape(struct bytes in, size_t max, bool is_key, struct buf *out)
             exit_unless_ok(buf_append(out, BYTES("\\\\")));
         else if (n > 0)
             exit_unless_ok(buf_append(out, bytes_from(in.data + i, n)));
-        else if (c == '\n' || c == '\t' || c == '\r')
-            exit_unless_ok(buf_append(out, BYTES(c == '\n' ? "\\n" : c == '\t' ? "\\t" : "\\r")));
         else
-            exit_unless_ok(buf_printf(out, "\\x%02x", c));
+            escape_byte(c, out);
         i += n > 0 ? n : 1;
     }
     if (cut)
@@ -247,7 +274,7 @@ size_t text_width(struct bytes text)
     size_t columns = 0;
     for (size_t i = 0; i < text.len;) {
         int width = 1;
-        size_t n = printable_length(text, i, &width);
+        size_t n = is_printable_ascii(text.data[i]) ? 1 : printable_length(text, i, &width);
         columns += (size_t)width;
         i += n > 0 ? n : 1;
     }

@@ -116,9 +116,16 @@ function cli.named(words)
   return named
 end
 
+local name_lists = {} ---@type table<string, string[]>  a command may make a record for each of many rows
+
 function cli.record(names, from)
-  local order, record = {}, {}
-  for name in names:gmatch '%S+' do
+  local list, order, record = name_lists[names], {}, {}
+  if not list then
+    list = {}
+    for name in names:gmatch '%S+' do list[#list + 1] = name end
+    name_lists[names] = list
+  end
+  for _, name in ipairs(list) do
     if from[name] ~= nil then order[#order + 1], record[name] = name, from[name] end
   end
   return keep_order(order, record)
