@@ -4,6 +4,7 @@ local cli = require 'cli'
 local client = require 'client'
 
 local SLICE_MS = 100 -- Ctrl-C is noticed within this time
+local PIPE_BUF = 4096 -- a write of at most so many bytes to a pipe is atomic, so several watches can share one
 
 local watch = {}
 
@@ -21,30 +22,38 @@ local function line_of(event, coding)
   return line
 end
 
---- Prints `left` events, or fewer after Ctrl-C.
+--- Prints `left` events, or fewer after Ctrl-C. Lines share a write as long as the next event has already arrived.
 ---@param changes any  a flotilla.Watch
 ---@param left number
 ---@param coding integer
 ---@return integer exit_code
 local function follow(changes, left, coding)
-  local catches_up = false
+  local catches_up, is_interrupted, lines, bytes = false, false, {}, 0
+  ---@return boolean is_written  false after Ctrl-C
+  local function flush()
+    local problem = bytes > 0 and cli.write(table.concat(lines))
+    is_interrupted, lines, bytes = cli.is_interrupted(), {}, 0
+    if problem and not is_interrupted then cli.fail(cli.FAILED, 'could not write an event: %s', problem) end
+    return not problem
+  end
   cli.catch_interrupts(--[[ and_sigterm ]] true)
   cli.warn('watching from mark %s', client.decimal(changes:mark()))
-  while left > 0 and not cli.is_interrupted() do
-    local event, err = changes:next(SLICE_MS)
+  while left > 0 and not is_interrupted do
+    local event, err = changes:next(bytes > 0 and 0 or SLICE_MS)
     if event then
-      if event.catch_up and not catches_up then
-        cli.warn 'catching up: changes may be missing, each changed key follows in its newest state'
-      end
-      catches_up, event.mark, left = event.catch_up, changes:mark(), left - 1
-      local problem = cli.write(line_of(event, coding) .. '\n')
-      if problem and cli.is_interrupted() then return cli.INTERRUPTED end
-      if problem then cli.fail(cli.FAILED, 'could not write an event: %s', problem) end
+      event.mark = changes:mark()
+      local line, falls_behind = line_of(event, coding) .. '\n', event.catch_up and not catches_up
+      if (falls_behind or bytes + #line > PIPE_BUF) and not flush() then return cli.INTERRUPTED end
+      if falls_behind then cli.warn 'catching up: changes may be missing, each changed key follows in its newest state' end
+      lines[#lines + 1], bytes, catches_up, left = line, bytes + #line, event.catch_up, left - 1
+    elseif not flush() then
+      return cli.INTERRUPTED
     elseif err then
       if not client.is_outage(err) then client.fail(err) end
       cli.warn('%s; trying again', err.message)
     end
   end
+  if not flush() then return cli.INTERRUPTED end
   cli.warn('continue with --mark %s', client.decimal(changes:mark()))
   return left > 0 and cli.INTERRUPTED or cli.OK
 end

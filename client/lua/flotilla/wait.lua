@@ -18,7 +18,7 @@ end
 ---@param wait fun(ms: integer): boolean
 local function wait_in_slices(total_ms, wait)
   local left = total_ms or math.huge
-  local ends = now_ms() + left -- in an outage, a call takes much longer than its slice
+  local ends = left > SLICE_MS and now_ms() + left or 0 -- in an outage, a call takes much longer than its slice
   while not wait(math.min(left, SLICE_MS)) and left > SLICE_MS do
     left = math.ceil(ends - now_ms())
     if left <= 0 then return end
