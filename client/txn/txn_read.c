@@ -320,13 +320,18 @@ struct scan {
     uint32_t count, cap;
 };
 
+/* Returns the number of writes below the end of a range; empty: it has none. */
+static uint32_t writes_up_to(const struct flotilla_txn *tx, struct bytes end)
+{
+    return end.len > 0 ? client_txn_writes_before(tx, end) : tx->write_count;
+}
+
 /* Appends the rows of the page, merged with the writes from `start` to `end`, up to the limit. */
 static int merge_page(struct scan *s, struct bytes start, struct bytes end,
                       struct flotilla_error *error)
 {
     struct flotilla_txn *tx = s->tx;
-    uint32_t low = client_txn_writes_before(tx, start),
-             high = end.len > 0 ? client_txn_writes_before(tx, end) : tx->write_count;
+    uint32_t low = client_txn_writes_before(tx, start), high = writes_up_to(tx, end);
     bool down = s->page.reverse;
     struct flotilla_item row = { 0 };
     int rc = next_row(tx, &s->page, &row, error);
@@ -381,6 +386,15 @@ static int take_page(struct scan *s, struct flotilla_error *error)
     return rc == FLOTILLA_OK ? client_txn_add_check(s->tx, &s->tx->reads, check, error) : rc;
 }
 
+/* Returns how many rows of the page's range the transaction's deletes may hide. */
+static uint32_t deletes_in(const struct flotilla_txn *tx, const struct page *p)
+{
+    uint32_t count = 0, end = writes_up_to(tx, p->end);
+    for (uint32_t i = client_txn_writes_before(tx, p->start); i < end; i++)
+        count += tx->writes[i].kind == TXN_WRITE_DELETE;
+    return count;
+}
+
 static int read_pages(struct scan *s, uint32_t page_rows, struct flotilla_error *error)
 {
     struct page *p = &s->page;
@@ -391,8 +405,7 @@ static int read_pages(struct scan *s, uint32_t page_rows, struct flotilla_error 
     while (rc == FLOTILLA_OK && s->more &&
            (p->end.data == NULL || bytes_compare(p->start, p->end) < 0)) {
         uint64_t left = s->limit - s->count;
-        /* each of the transaction's writes may hide a row */
-        p->limit = left < page_rows ? (uint32_t)left + s->tx->write_count : page_rows;
+        p->limit = left < page_rows ? (uint32_t)left + deletes_in(s->tx, p) : page_rows;
         rc = fetch(s->tx, p, 1, error);
         if (rc == FLOTILLA_OK)
             rc = take_page(s, error);
