@@ -1,6 +1,5 @@
 """The changes of a range of keys."""
 
-import contextlib
 import math
 import time
 from collections import deque
@@ -18,6 +17,7 @@ Kind = Literal["put", "delete", "expire"]
 _KINDS: dict[int, Kind] = {
     _c.EVENT_PUT: "put", _c.EVENT_DELETE: "delete", _c.EVENT_EXPIRE: "expire",
 }
+_FETCHED_MAX = 64  # events of one job, which costs much more than an event
 
 
 class Event(NamedTuple):
@@ -46,6 +46,7 @@ class AsyncWatch:
     def __init__(self, scope: Scope) -> None:
         self._object = Object(scope, "watch", lib.flotilla_watch_close)
         self._fetched: deque[tuple[Event, int]] = deque()  # each with the mark after it
+        self._failure: Error | None = None  # follows these events
         self._ends: list[float] = []  # the deadlines of the callers that wait
         self.mark = 0
 
@@ -66,13 +67,14 @@ class AsyncWatch:
     async def next(self, timeout: float | None = None) -> Event | None:
         """Returns the next event, or None after `timeout` seconds."""
         end = math.inf if timeout is None else time.monotonic() + timeout
+        if self._object.is_open and (event := self._take()):
+            return event
         try:
             self._ends.append(end)
             if timeout is not None and len(self._ends) > 1:
                 self._object.interrupt()  # the wait of another caller may end too late
             while (idle_mark := await self._object.run(self._fetch(end))) is None:
-                with contextlib.suppress(IndexError):  # there is none, or another caller has it
-                    event, self.mark = self._fetched.popleft()
+                if event := self._take():
                     return event
             self.mark = idle_mark
             return None
@@ -102,26 +104,37 @@ class AsyncWatch:
                 return None
             raise
 
+    def _take(self) -> Event | None:
+        try:
+            event, self.mark = self._fetched.popleft()
+        except IndexError:  # there is none, or another caller has it
+            return None
+        return event
+
     def _fetch(self, end: float) -> Steps[int | None]:
         """Waits until the time of any caller is over. Returns the mark if `end` has passed.
 
-        Leaves an event in `_fetched`, where it outlasts the caller.
+        Leaves the events that have arrived in `_fetched`, where they outlast the caller.
         """
         if self._fetched:
             return None
+        if failure := self._failure:
+            self._failure = None
+            raise failure
         watch, event = self._object.address, _c.Event()
-        left_ms = wait_ms(min([end, *self._ends]) - time.monotonic())
+        task = Task("watch_next", watch, wait_ms(min([end, *self._ends]) - time.monotonic()), event)
+        count = 0
         try:
-            found = (yield Task("watch_next", watch, left_ms, event)).found
+            while count < _FETCHED_MAX and (yield task).found:
+                self._fetched.append((event_of(event), lib.flotilla_watch_mark(watch)))
+                task = Task("watch_next", watch, 0, event) if count == 0 else task
+                count += 1
         except Error as error:
             if error.code != "CANCELLED":
-                raise
+                self._failure = error
             return None
         mark: int = lib.flotilla_watch_mark(watch)
-        if not found:
-            return mark if time.monotonic() >= end else None
-        self._fetched.append((event_of(event), mark))
-        return None
+        return mark if count == 0 and time.monotonic() >= end else None
 
 
 class Watch:

@@ -222,6 +222,19 @@ class Watches(fixture.Case):
         with self.db.watch("k", mark=watch.mark) as resumed:
             self.assertIn(("expire", b"k", None), (event[:3] for event in resumed))
 
+    def test_the_mark_leaves_out_events_that_were_fetched_ahead(self) -> None:
+        keys = [b"k%03d" % i for i in range(150)]
+        with self.db.watch() as watch:
+            for key in keys:
+                self.db.put(key, "v")
+            self.assertEqual([next(watch).key for _ in range(100)], keys[:100])
+        self.assertRaises(ValueError, watch.next)
+        with self.db.watch(mark=watch.mark) as resumed:
+            seen = [next(resumed).key]
+            while seen[-1] != keys[-1]:
+                seen.append(next(resumed).key)
+        self.assertEqual(seen[-50:], keys[100:])
+
     def test_each_caller_has_its_own_timeout(self) -> None:
         with ThreadPoolExecutor(3) as pool, self.db.watch() as watch:
             endless = pool.submit(watch.next)
