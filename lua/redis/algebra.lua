@@ -17,7 +17,7 @@ local SCAN_MAX = 100000 -- but it also counts more against the rows that a call 
 
 ---@class redis.Source
 ---@field head? redis.Head nil: the key is absent
----@field count integer
+---@field count integer of its members; fewer if only the first ones are wanted
 ---@field weight number
 
 ---@alias redis.Aggregate fun(a: number, b: number): number
@@ -41,9 +41,9 @@ local AGGREGATES = {
 local function walk(call, source, visit)
   local head = source.head
   if head and head.type == 'set' then
-    sets.walk(call, head, function(member) visit(member, 1) end)
+    sets.walk(call, head, function(member) visit(member, 1) end, source.count)
   elseif head then
-    ranking.walk(call, ranking.of(head), {}, false, math.huge, function(element)
+    ranking.walk(call, ranking.of(head), {}, false, source.count, function(element)
       visit(element.member, ranking.decode(element.place))
     end)
   end
@@ -135,10 +135,23 @@ end
 ---@return integer limit 0: none
 local function parse_limit(text) return parse.at_least(text, 0, "ERR LIMIT can't be negative") end
 
----@param members string[]
----@param limit integer
+--- Counts the common members, up to a limit. A small part of the smallest source often has enough of them. Such parts are
+--- tried as long as they cost less than the whole.
+---@param call redis.Call
+---@param sources redis.Source[]
+---@param limit integer 0: none
 ---@return redis.Reply
-local function cardinality(members, limit) return resp.integer(limit > 0 and math.min(#members, limit) or #members) end
+local function cardinality(call, sources, limit)
+  smallest_first(sources)
+  local smallest, all, part = sources[1], sources[1].count, 4 * limit
+  while true do
+    smallest.count = limit > 0 and part * ROWS_PER_GET <= all and part or all
+    local found = #intersection(call, sources, AGGREGATES.sum)
+    if limit > 0 and found >= limit then return resp.integer(limit) end
+    if smallest.count == all then return resp.integer(found) end
+    part = 8 * part
+  end
+end
 
 -- Sets ----------------------------------------------------------------------------------------------------------------
 
@@ -170,23 +183,22 @@ command('sintercard', { arity = -3, flags = 'readonly', keys = { count = 1 } }, 
     if lower(args[i]) ~= 'limit' or i == #args then fail(parse.SYNTAX) end
     limit = parse_limit(args[i + 1])
   end
-  return cardinality(intersection(call, find_sources(call, args, 3, last, 'set'), AGGREGATES.sum), limit)
+  return cardinality(call, find_sources(call, args, 3, last, 'set'), limit)
 end)
 
 -- Sorted sets ---------------------------------------------------------------------------------------------------------
 
 command = commands.group 'sorted-set'
 
---- Reads the number of keys at args[at], the keys and the options, and combines the keys.
+--- Reads the number of keys at args[at], the keys and the options.
 ---@param call redis.Call
 ---@param args string[]
 ---@param at integer
----@param operation redis.Operation
 ---@param allowed table<string, boolean> options
----@return string[] members
----@return redis.ScoreOf
+---@return redis.Source[]
+---@return redis.Aggregate
 ---@return { withscores?: boolean, limit: integer }
-local function combine(call, args, at, operation, allowed)
+local function parse_sources(call, args, at, allowed)
   local count = parse.integer(args[at])
   if count < 1 then fail(("ERR at least 1 input key is needed for '%s' command"):format(lower(args[1]))) end
   if at + count > #args then fail(parse.SYNTAX) end
@@ -207,8 +219,7 @@ local function combine(call, args, at, operation, allowed)
     end
     i = i + 1 + values
   end
-  local members, scores = operation(call, sources, aggregate)
-  return members, scores, options
+  return sources, aggregate, options
 end
 
 ---@param name string
@@ -216,7 +227,8 @@ end
 local function declare_for_zsets(name, operation)
   local weighs = operation ~= difference
   command(name, { arity = -3, flags = 'readonly', keys = { count = 1 } }, function(call, args)
-    local list, scores, options = combine(call, args, 2, operation, { weights = weighs, aggregate = weighs, withscores = true })
+    local sources, aggregate, options = parse_sources(call, args, 2, { weights = weighs, aggregate = weighs, withscores = true })
+    local list, scores = operation(call, sources, aggregate)
     local shape = options.withscores and zsets.with_scores(call)
     local reply_of = zsets.element_reply(call, shape)
     table.sort(list, function(a, b) return scores[a] < scores[b] or scores[a] == scores[b] and a < b end)
@@ -226,7 +238,8 @@ local function declare_for_zsets(name, operation)
   end)
   local keys = { 1, 1, 1, count = 2, written = 1 }
   command(name .. 'store', { arity = -4, flags = 'write denyoom', keys = keys }, function(call, args)
-    local members, scores = combine(call, args, 3, operation, { weights = weighs, aggregate = weighs })
+    local sources, aggregate = parse_sources(call, args, 3, { weights = weighs, aggregate = weighs })
+    local members, scores = operation(call, sources, aggregate)
     local list = {}
     for i, member in ipairs(members) do list[i] = { member = member, place = ranking.encode(scores[member]) .. elements.name(member) } end
     return ranking.store(call, args, args[2], list, resp.integer(#list))
@@ -238,8 +251,8 @@ declare_for_zsets('zinter', intersection)
 declare_for_zsets('zdiff', difference)
 
 command('zintercard', { arity = -3, flags = 'readonly', keys = { count = 1 } }, function(call, args)
-  local members, _, options = combine(call, args, 2, intersection, { limit = true })
-  return cardinality(members, options.limit)
+  local sources, _, options = parse_sources(call, args, 2, { limit = true })
+  return cardinality(call, sources, options.limit)
 end)
 
 return {}

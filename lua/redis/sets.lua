@@ -40,9 +40,10 @@ local function slot_range(head) return { from = head.prefix .. slot_row(1), to =
 --- Iterates over the pages of a set's slots.
 ---@param call redis.Call
 ---@param head redis.Head
+---@param count? integer so many slots will do
 ---@return fun(): flotilla.TxRow[]?, boolean
-local function slot_pages(call, head)
-  if not is_packed(head) then return rows.pages(call.tx, slot_range(head), head.count) end
+local function slot_pages(call, head, count)
+  if not is_packed(head) then return rows.pages(call.tx, slot_range(head), count or head.count) end
   local page = {}
   for slot, member in ipairs((packed.list(head))) do page[slot] = { value = member } end
   return rows.only(page)
@@ -52,8 +53,9 @@ end
 ---@param call redis.Call
 ---@param head redis.Head
 ---@param visit fun(member: string)
-function sets.walk(call, head, visit)
-  for page in slot_pages(call, head) do
+---@param count? integer so many members will do
+function sets.walk(call, head, visit, count)
+  for page in slot_pages(call, head, count) do
     for _, member in ipairs(values.read_page(call, head, page)) do visit(member) end
   end
 end

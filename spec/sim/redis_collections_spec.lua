@@ -121,6 +121,41 @@ describe('a sorted set', function()
   end)
 end)
 
+describe('the size of an intersection', function()
+  for _, letter in ipairs { 'S', 'Z' } do
+    it('is found from a few members if ' .. letter .. 'INTERCARD soon reaches its limit', function()
+      fill(letter .. 'ADD', 'a', 2000)
+      fill(letter .. 'ADD', 'b', 2001)
+      local core, furthest = r.app.core, 0 -- rows in one range that was read
+      r.app.core = { call = function(_, ...)
+        local outcome = core:call(...)
+        for _, span in ipairs(outcome.reads) do
+          local count = 0
+          for row in pairs(span.from and r.app.values or {}) do count = count + (row >= span.from and row < span.to and 1 or 0) end
+          furthest = math.max(furthest, count)
+        end
+        return outcome
+      end }
+      assert.equal(3, r(letter .. 'INTERCARD', 2, 'b', 'a', 'LIMIT', 3))
+      assert.is_true(furthest > 0 and furthest < 20, furthest)
+    end)
+
+    it('is exact if the first members give ' .. letter .. 'INTERCARD too few', function()
+      fill(letter .. 'ADD', 'a', 2000)
+      local command = { letter .. 'ADD', 'b' }
+      for i = 1996, 4000 do
+        if letter == 'Z' then command[#command + 1] = i end
+        command[#command + 1] = 'm' .. i
+      end
+      r:finish(command)
+      for limit, count in pairs { [0] = 5, [1] = 1, [5] = 5, [6] = 5, [3000] = 5 } do
+        assert.equal(count, r(letter .. 'INTERCARD', 2, 'a', 'b', 'LIMIT', limit))
+      end
+      assert.equal(0, r(letter .. 'INTERCARD', 2, 'a', 'none', 'LIMIT', 1))
+    end)
+  end
+end)
+
 describe('a change with more bytes than a call can write', function()
   for _, letter in ipairs { 'S', 'Z' } do
     it('is made by ' .. letter .. 'ADD and ' .. letter .. 'REM', function()
