@@ -105,9 +105,9 @@ function deque.at(call, head, index)
     local key = head.prefix .. name(ends(head) + index)
     return { key = key, value = call.tx:get(key) }
   end
-  local from_right, found = head.count - index <= index, nil -- count from the nearer end
-  for page in deque.outermost(call, head, from_right, from_right and head.count - index or index + 1) do found = page[#page] end
-  return found
+  local from_right = head.count - index <= index -- count from the nearer end
+  local _, key = rows.pass(call.tx, range_of(head, from_right), from_right and head.count - index or index + 1)
+  return { key = key, value = call.tx:get(assert(key)) }
 end
 
 --- Returns the elements from one index to another.
