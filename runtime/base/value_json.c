@@ -318,7 +318,8 @@ static err_t take_string(struct reader *r, struct buf *out)
                 return rc;
             continue;
         }
-        size_t n = utf8_next(bytes_from(r->at, (size_t)(r->end - r->at)));
+        struct bytes rest = bytes_from(r->at, (size_t)(r->end - r->at));
+        size_t n = *r->at < 0x7f ? plain_run(rest) : utf8_next(rest);
         if (n == 0)
             return syntax_error(r, "not UTF-8");
         append(out, r->at, n);
