@@ -75,6 +75,7 @@ static struct env_job *wait_for_jobs(struct lane *lane)
 static void publish_result(struct lane *lane, struct env_job *job)
 {
     world_queue_add(&lane->finished, job);
+    atomic_store(&lane->world->has_results, true);
     world_wake(lane->world);
 }
 
@@ -184,20 +185,13 @@ static bool serve_finished(struct lane *lane)
     return any;
 }
 
-bool world_lanes_have_results(struct world *world)
-{
-    list_for_each(at, &world->lanes)
-        if (atomic_load(&container_of(at, struct lane, link)->finished) != NULL)
-            return true;
-    return false;
-}
-
 /* A job's `done` callback may open and close lanes, so the iteration restarts at the head of the list after each lane
  * with results. `lane->round` ensures that a lane is served only once per call. Otherwise a lane that always has
  * results would block the loop. */
-bool world_lanes_serve(struct world *world)
+void world_lanes_serve(struct world *world)
 {
-    bool any = false;
+    if (!atomic_exchange(&world->has_results, false))
+        return;
     world->lane_round++;
     for (struct list *at = world->lanes.next; at != &world->lanes;) {
         struct lane *lane = container_of(at, struct lane, link);
@@ -206,10 +200,8 @@ bool world_lanes_serve(struct world *world)
             continue;
         lane->round = world->lane_round;
         serve_finished(lane);
-        any = true;
         at = world->lanes.next;
     }
-    return any;
 }
 
 void world_lane_close(struct env_lane *base)

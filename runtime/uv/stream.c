@@ -255,6 +255,7 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
     (void)suggested;
     struct world_stream *s = handle->data;
+    world_note_awake(world_of_stream(s));
     *ret = uv_buf_init(NULL, 0);
     if (s->paused)
         return;

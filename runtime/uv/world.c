@@ -5,8 +5,8 @@
  *             If a round has caused more work, another one follows, up to ROUNDS_MAX.
  *   sleep     until an event, the earliest timer, or world_wake(); if there is still work, the loop does not sleep
  *
- * During `prepare`, a thread that queues work needs no system call, because the loop checks for work before it
- * sleeps. */
+ * From a turn's first read to the end of `prepare`, a thread that queues work needs no system call, because the loop
+ * checks for work before it sleeps. */
 #include "world_int.h"
 
 #include <assert.h>
@@ -25,6 +25,7 @@
 #include "base/must.h"
 
 enum { ROUNDS_MAX = 4 };
+#define POSTPONE_NS UINT64_C(2000000) /* least time between two moves of timer_fd to a later time */
 
 struct signal_watch {
     struct list link; /* in world->signals */
@@ -204,16 +205,20 @@ static void on_timer(uv_poll_t *timer, int status, int events)
 }
 
 /* Makes sure that timer_fd wakes the loop for the earliest timer. Returns true if the loop must not sleep, because that
- * timer is already due. When a timer is stopped, timer_fd is not changed, and may wake the loop for nothing. That is
- * cheaper than a system call for every stopped timer: most timers are stopped before they fire. */
-static bool arm_timer(struct world *world)
+ * timer is already due.
+ *
+ * Most timers are stopped before they fire. A busy loop then leaves timer_fd as it is, because one needless wakeup is
+ * cheaper than a system call for each of them. A quiet loop would wake up for each, so it moves timer_fd. */
+static bool arm_timer(struct world *world, uint64_t now)
 {
     uint64_t due = env_timers_next(&world->env);
-    /* timer_fd already wakes the loop early enough, or no timer is started */
-    if (due >= world->timer_due)
-        return false;
-    if (due <= ops_now(&world->env))
+    if (due <= now)
         return true;
+    if (due == world->timer_due || due == UINT64_MAX ||
+        (due > world->timer_due && now - world->timer_postponed < POSTPONE_NS))
+        return false;
+    if (due > world->timer_due)
+        world->timer_postponed = now;
     struct itimerspec at = { .it_value = { .tv_sec = (time_t)(due / 1000000000),
                                            .tv_nsec = (long)(due % 1000000000) } };
     if (at.it_value.tv_sec < INT32_MAX) /* timers more than sixty years ahead are not set */
@@ -224,7 +229,7 @@ static bool arm_timer(struct world *world)
 
 static bool work_is_waiting(struct world *world)
 {
-    return atomic_load(&world->posted) != NULL || world_lanes_have_results(world) ||
+    return atomic_load(&world->posted) != NULL || atomic_load(&world->has_results) ||
            atomic_load(&world->stop);
 }
 
@@ -248,11 +253,11 @@ static void on_prepare(uv_prepare_t *prepare)
             world_stream_flush(list_pop_front(&world->dirty));
         more = world_complete_writes(world) || !list_empty(&world->dirty) || work_is_waiting(world);
     }
-    more = arm_timer(world) || more;
+    uint64_t now = ops_now(&world->env), took = now - world->turn_began;
+    more = arm_timer(world, now) || more;
     if (atomic_load(&world->stop))
         /* this turn is the last one, and the poll that follows does not sleep */
         uv_stop(&world->loop);
-    uint64_t now = ops_now(&world->env), took = now - world->turn_began;
     world->stats.turns++;
     world->stats.busy_ns += took;
     world->stats.longest_ns = took > world->stats.longest_ns ? took : world->stats.longest_ns;
@@ -271,7 +276,7 @@ static void on_prepare(uv_prepare_t *prepare)
 static void on_check(uv_check_t *check)
 {
     struct world *world = check->data;
-    atomic_store_explicit(&world->asleep, false, memory_order_relaxed);
+    world_note_awake(world);
     world->turn_began = ops_now(&world->env);
 }
 

@@ -25,12 +25,15 @@ struct world {
     int timer_fd;
     /* the time to which timer_fd is set; UINT64_MAX: not set, or it has already woken the loop */
     uint64_t timer_due;
-    uv_prepare_t prepare; /* called before libuv waits for events */
-    uv_check_t check;     /* called after libuv has handled the events */
-    uv_idle_t idle;       /* active: libuv does not sleep, because there is more work */
-    uv_poll_t wake;       /* watches wake_fd, an eventfd with which other threads wake the loop */
+    uint64_t timer_postponed; /* env_now() when timer_fd was last set to a later time */
+    uv_prepare_t prepare;     /* called before libuv waits for events */
+    uv_check_t check;         /* called after libuv has handled the events */
+    uv_idle_t idle;           /* active: libuv does not sleep, because there is more work */
+    uv_poll_t wake; /* watches wake_fd, an eventfd with which other threads wake the loop */
     int wake_fd;
     world_queue posted;
+    /* A job has finished since the loop last began to look at the lanes. Most turns therefore skip them. */
+    atomic_bool has_results;
     /* the loop may be sleeping, so a thread that queues work must wake it */
     atomic_bool asleep;
     atomic_bool stop;
@@ -60,6 +63,12 @@ static inline bool world_on_loop(const struct world *world)
     return pthread_equal(world->thread, pthread_self());
 }
 
+/* Spares other threads the system call of world_wake(), until the end of this turn. */
+static inline void world_note_awake(struct world *world)
+{
+    atomic_store_explicit(&world->asleep, false, memory_order_relaxed);
+}
+
 /* world.c */
 void world_queue_add(world_queue *queue, struct env_job *job);
 struct env_job *world_queue_take(world_queue *queue); /* all jobs, the oldest first */
@@ -77,9 +86,8 @@ err_t world_lane_open(struct env *env, enum env_lane_kind kind, const char *name
 void world_lane_work(struct env_lane *lane, struct env_job *job);
 size_t world_lane_depth(const struct env_lane *lane);
 void world_lane_close(struct env_lane *lane);
-bool world_lanes_have_results(struct world *world);
-/* Calls `done` of finished jobs. Returns true if there was one. */
-bool world_lanes_serve(struct world *world);
+/* Calls `done` of finished jobs. */
+void world_lanes_serve(struct world *world);
 
 /* lock.c */
 err_t world_lock_new(struct env *env, struct env_lock **ret, struct err *e);

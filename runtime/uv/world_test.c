@@ -535,4 +535,28 @@ TEST(stats_show_a_long_turn)
     machine_close(&machine);
 }
 
+static void stop_the_loop(struct env_timer *timer)
+{
+    (void)timer;
+    env_stop(world_env(machine.world));
+}
+
+TEST(stopped_timer_does_not_wake_a_quiet_loop)
+{
+    struct env *env = machine_open(&machine);
+    struct env_timer stopped = { .fire = stop_the_loop }, end = { .fire = stop_the_loop };
+    struct world_stats before, after;
+    env_timer_start(env, &stopped, 30000000);
+    env_timer_start(env, &end, 0);
+    world_run(machine.world);
+    world_stats(machine.world, &before);
+    env_timer_stop(env, &stopped);
+    env_timer_start(env, &end, 60000000);
+    world_run(machine.world);
+    world_stats(machine.world, &after);
+    CHECK(!env_timer_active(&end));
+    CHECK(after.turns - before.turns <= 2); /* the first one, and that of `end` */
+    machine_close(&machine);
+}
+
 TEST_MAIN()
