@@ -2,6 +2,7 @@
 #include "base/test.h"
 
 #include "layout.h"
+#include "storage/state.h"
 
 static void check_hex(struct bytes have, const char *hex)
 {
@@ -204,6 +205,35 @@ TEST(truncated_states_and_namespaces_are_corruption)
     CHECK_EQ(layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &ns), ERR_OK);
     CHECK(ns.restoring);
     buf_free(&value);
+}
+
+static int sign_of(int order)
+{
+    return (order > 0) - (order < 0);
+}
+
+TEST(key_compares_as_its_encoded_form_does)
+{
+    static const uint32_t namespaces[] = { 0, 1, 2, 256, 0x80000000, UINT32_MAX };
+    static const char *const keys[] = { "", "a", "ab", "b" };
+    enum {
+        KEYS = sizeof keys / sizeof *keys,
+        ALL = KEYS * (sizeof namespaces / sizeof *namespaces)
+    };
+    for (unsigned i = 0; i < ALL * ALL; i++) {
+        unsigned a = i / ALL, b = i % ALL;
+        struct buf own = { 0 }, other = { 0 };
+        CHECK_EQ(layout_key(namespaces[a / KEYS], BYTES(keys[a % KEYS]), &own), ERR_OK);
+        CHECK_EQ(layout_key(namespaces[b / KEYS], BYTES(keys[b % KEYS]), &other), ERR_OK);
+        for (size_t len = 0; len <= other.len; len++) {
+            struct bytes prefix = bytes_from(other.data, len);
+            CHECK_EQ(
+                sign_of(storage_key_compare(namespaces[a / KEYS], BYTES(keys[a % KEYS]), prefix)),
+                sign_of(bytes_compare(buf_bytes(&own), prefix)));
+        }
+        buf_free(&own);
+        buf_free(&other);
+    }
 }
 
 TEST_MAIN()

@@ -113,14 +113,12 @@ void range_of_keys(struct range *ret, uint32_t ns, struct bytes start, struct by
 
 int storage_key_compare(uint32_t ns, struct bytes key, struct bytes encoded)
 {
-    uint8_t head[LAYOUT_KEY_HEAD];
+    uint32_t other;
+    if (take_u32_be(&encoded, &other))
+        return ns == other ? bytes_compare(key, encoded) : ns < other ? -1 : 1;
+    uint8_t head[LAYOUT_KEY_HEAD]; /* `encoded` is shorter than a namespace id */
     store_u32_be(head, ns);
-    size_t compared_len = encoded.len < sizeof head ? encoded.len : sizeof head;
-    int order = compared_len > 0 ? memcmp(head, encoded.data, compared_len) : 0;
-    if (order != 0 || compared_len < sizeof head)
-        /* `encoded` may be shorter than a namespace id; if it is a prefix of `head`, it sorts before `key` */
-        return order != 0 ? order : 1;
-    return bytes_compare(key, bytes_from(encoded.data + sizeof head, encoded.len - sizeof head));
+    return bytes_compare(bytes_from(head, sizeof head), encoded);
 }
 
 bool storage_range_has(const struct storage_range *range, uint32_t ns, struct bytes key)
