@@ -142,10 +142,33 @@ void node_txn_write(void *self, struct region_write *w)
 /* ---- Reads -------------------------------------------------------------------------------- */
 
 struct plain_read {
+    struct list spare; /* the first field: node_txn_free() frees it */
     struct txn_read read;
     struct region_read *get; /* the request is one of these two */
     struct region_scan *scan;
 };
+
+/* All gets of a round end together, and the allocator caches only a few objects of this size. */
+static struct plain_read *read_new(struct node_txn *t)
+{
+    if (t->spare_count == 0)
+        return must_malloc(sizeof(struct plain_read));
+    t->spare_count--;
+    return container_of(list_pop_front(&t->spares), struct plain_read, spare);
+}
+
+static void read_free(struct plain_read *p)
+{
+    enum { SPARES_MAX = 1024 };
+    struct node_txn *t = p->read.txn;
+    if (t->spare_count == SPARES_MAX) {
+        free(p);
+        return;
+    }
+    t->spare_count++;
+    list_init(&p->spare);
+    list_push_front(&t->spares, &p->spare);
+}
 
 static err_t get_row(struct txn_read *r, struct bytes key, const struct txn_row *row)
 {
@@ -165,24 +188,25 @@ static void get_ended(struct txn_read *r, err_t rc, const struct err *e,
     q->backoff_ms = txn_read_backoff_ms(r, rc);
     if (rc != ERR_OK)
         q->rc = err_set(&q->error, rc, "%s", e->msg);
-    free(p);
+    read_free(p);
     q->done(q);
 }
 
 void node_txn_get(void *self, struct region_read *q)
 {
-    struct plain_read *p = must_malloc(sizeof *p);
-    *p = (struct plain_read){ .read = { .context = q->context,
-                                        .args = { .ns = q->ns, .start = q->key },
-                                        .one_key = true,
-                                        .deadline = q->deadline,
-                                        .row = get_row,
-                                        .done = get_ended },
-                              .get = q };
+    struct plain_read *p = read_new(self);
+    struct txn_read *r = memset(&p->read, 0, offsetof(struct txn_read, get));
+    r->context = q->context;
+    r->args = (struct storage_scan){ .ns = q->ns, .start = q->key };
+    r->one_key = true;
+    r->deadline = q->deadline;
+    r->row = get_row;
+    r->done = get_ended;
+    p->get = q;
     q->rc = ERR_NOT_FOUND;
     q->version = 0;
     q->error.msg[0] = '\0';
-    txn_read(self, &p->read);
+    txn_read(self, r);
 }
 
 static err_t scan_row(struct txn_read *r, struct bytes key, const struct txn_row *row)
@@ -201,13 +225,13 @@ static void scan_ended(struct txn_read *r, err_t rc, const struct err *e,
     s->backoff_ms = txn_read_backoff_ms(r, rc);
     s->more = r->next.len > 0;
     s->next = r->next;
-    free(p);
+    read_free(p);
     s->done(s);
 }
 
 void node_txn_scan(void *self, struct region_scan *s)
 {
-    struct plain_read *p = must_malloc(sizeof *p);
+    struct plain_read *p = read_new(self);
     *p = (struct plain_read){ .read = { .context = s->context,
                                         .args = s->args,
                                         .deadline = s->deadline,

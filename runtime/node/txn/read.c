@@ -291,6 +291,7 @@ static void start(struct txn_read *r)
     r->stamp = r->passed = r->live = r->overdue = 0;
     r->bytes = 0;
     r->now = region_hlc_certain(regions);
+    r->began = r->began != 0 ? r->began : r->now;
     r->is_cut = r->has_gap = false;
     buf_clear(&r->locked_key);
     buf_clear(&r->next);
@@ -299,13 +300,14 @@ static void start(struct txn_read *r)
     struct region_context context = r->context;
     r->context.is_charged = false; /* a read is charged once, however often it begins again */
     if (!r->scans) {
-        r->get = (struct region_read){ .context = context,
-                                       .cas = true,
-                                       .ns = r->args.ns,
-                                       .key = r->args.start,
-                                       .value = &r->value,
-                                       .deadline = r->deadline,
-                                       .done = got };
+        r->get.context = context; /* an initializer would also zero a kilobyte of error text */
+        r->get.cas = true;
+        r->get.ns = r->args.ns;
+        r->get.key = r->args.start;
+        r->get.value = &r->value;
+        r->get.deadline = r->deadline;
+        r->get.done = got;
+        r->get.applied_hlc = 0;
         region_get(regions, &r->get);
         return;
     }
@@ -340,8 +342,7 @@ void txn_read(struct node_txn *t, struct txn_read *r)
 {
     struct err e;
     r->txn = t;
-    r->still_at = node_txn_still_at(t, r->args.ns);
-    r->began = r->still_at != 0 ? r->still_at : region_hlc_certain(t->node->regions);
+    r->began = r->still_at = node_txn_still_at(t, r->args.ns);
     r->pause.resume = resume;
     r->scans = !r->one_key || r->in_lane;
     err_t rc =

@@ -59,7 +59,7 @@ struct txn_read {
     struct storage_deleted deleted;
     struct storage_history *history; /* open while a scan runs, if it needs that */
     uint32_t backoff_ms;             /* of the last get or scan */
-    union {
+    union { /* stays last: node_txn_get() zeroes only the fields before it */
         struct region_read get;
         struct region_scan scan;
         struct txn_send sweep;

@@ -227,6 +227,7 @@ struct node_txn *node_txn_new(struct node *n, struct kv *kv, kv_refuse_fn *refus
     list_init(&t->resolving);
     list_init(&t->finishing);
     list_init(&t->reservations);
+    list_init(&t->spares);
     txn_queues_init(t);
     map_init(&t->onsets, /* seed: clients do not choose the keys */ 0);
     map_init(&t->riders, /* seed */ 0);
@@ -255,6 +256,8 @@ void node_txn_free(struct node_txn *t)
     if (t == NULL)
         return;
     assert(list_empty(&t->pauses) && list_empty(&t->fan_outs));
+    while (!list_empty(&t->spares))
+        free(list_pop_front(&t->spares));
     txn_queues_free(t);
     map_free_with_values(&t->onsets);
     map_free(&t->riders);

@@ -24,8 +24,10 @@ struct node_txn {
     struct list finishing;            /* of finish.c: this node's own attempts */
     void (*finished)(struct node *n); /* of node_txn_is_finishing() */
     struct map waiters, turns;        /* of queues.c */
-    struct map riders;                /* of finish.c, by region */
-    struct map onsets;                /* of snapshot.c */
+    struct list spares;               /* of plain.c: the memory of reads that have ended */
+    unsigned spare_count;
+    struct map riders; /* of finish.c, by region */
+    struct map onsets; /* of snapshot.c */
     struct region_observer observer;
     const struct agenda *agenda; /* set by the sweeper */
     /* Set by procedure/: runs the key's timer if that is due, which may fail silently. Copies `key`. False: too many
