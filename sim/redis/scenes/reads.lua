@@ -39,7 +39,7 @@ local function get_keys(s, writer, readers)
   for number = 1, 8 do
     local command, keys = { 'MSET' }, { prefix .. 1, prefix .. 2, prefix .. 3 }
     if random(3) > 1 then table.insert(keys, random(4), far) end
-    for i, key in ipairs(keys) do command[2 * i], command[2 * i + 1] = key, number end
+    for i, key in ipairs(keys) do command[2 * i], command[2 * i + 1] = key, tostring(number) end
     writer:send(command)
     for answered = number - 1, number do
       for _, reader in ipairs(readers) do reader:send(get) end
