@@ -141,7 +141,8 @@ class Watch:
     """An iterator of events. It ends when any thread closes it or its client.
 
     A watch that begins at `mark` gets all events that this one has not returned yet. After
-    Unavailable or KeyboardInterrupt this watch can go on, too.
+    Unavailable this watch can go on, too. KeyboardInterrupt may drop the event that was being
+    returned, so after that begin at a mark that you saved with the last event that you handled.
     """
 
     def __init__(self, watch: AsyncWatch) -> None:
