@@ -182,25 +182,31 @@ static bool is_bulk(const struct region_write *w)
     return w->cost > REGION_SMALL_WRITE_BYTES && w->hold == NULL && !region_write_is_urgent(w);
 }
 
-void region_share_applied(struct region *r, const struct region_write *w)
-{
-    uint64_t window = is_bulk(w) ? region_share_window(r, env_now(r->rs->env)) : UINT64_MAX;
-    if (w->window != 0 && pool_held(&r->rs->shares.windows, w->window) >= window)
-        region_share_rest(r->rs, w->ns, w->began, /* the round trip */ window * WINDOW_NS_PER_BYTE);
-}
-
-uint64_t region_share_window(const struct region *r, uint64_t now)
+/* Returns the round trip to the farthest other voter; 0: none is known. */
+static uint64_t round_trip_ns(const struct region *r)
 {
     const struct region_transport *t = &r->rs->config.transport;
     uint64_t farthest = 0;
-    if (now >= r->rs->shares.shared_until)
-        return UINT64_MAX;
     for (unsigned i = 0; i < r->meta.conf.n && t->round_trip_ns != NULL; i++) {
         bool is_other_voter = r->meta.conf.voters >> i & 1 && r->meta.store[i] != r->rs->store_id;
         uint64_t ns = is_other_voter ? t->round_trip_ns(t->user, r->meta.store[i]) : 0;
         farthest = ns > farthest ? ns : farthest;
     }
-    uint64_t bytes = farthest / WINDOW_NS_PER_BYTE, least = r->rs->config.limits.link_bytes;
+    return farthest;
+}
+
+void region_share_applied(struct region *r, const struct region_write *w)
+{
+    uint64_t window = is_bulk(w) ? region_share_window(r, env_now(r->rs->env)) : UINT64_MAX;
+    if (w->window != 0 && pool_held(&r->rs->shares.windows, w->window) >= window)
+        region_share_rest(r->rs, w->ns, w->began, /* free_ns */ round_trip_ns(r));
+}
+
+uint64_t region_share_window(const struct region *r, uint64_t now)
+{
+    if (now >= r->rs->shares.shared_until)
+        return UINT64_MAX;
+    uint64_t bytes = round_trip_ns(r) / WINDOW_NS_PER_BYTE, least = r->rs->config.limits.link_bytes;
     return bytes > least ? bytes : least;
 }
 

@@ -151,19 +151,46 @@ TEST(one_write_of_another_namespace_slows_a_flood_only_briefly)
     end(&f);
 }
 
-TEST(a_flood_rests_beside_another_writer)
+/* Runs the flood to its end. Returns the percentage of the time in which a write of another namespace would have had
+ * none of it ahead. */
+static unsigned idle_percent(struct flood *f, uint64_t apply_ns)
+{
+    unsigned looks = 0, idle = 0;
+    f->m->regions->shares.shared_until = UINT64_MAX;
+    sim_world_set_lane_time(f->m->world, ENV_LANE_APPLY, apply_ns, apply_ns);
+    for (; !f->puts[BLOBS - 1].done; looks++) {
+        run_for(f->c, MS / 4);
+        idle += f->m->regions->shares.windows.used == 0;
+    }
+    end(f);
+    CHECK_EQ(count_results(f, ERR_OK), BLOBS);
+    return 100 * idle / looks;
+}
+
+/* Below a half, the median write of the other namespace would wait behind the flood. */
+TEST(a_flood_rests_beside_another_writer_however_quick_its_writes_are)
+{
+    for (uint64_t apply_ns = MS / 2; apply_ns <= 32 * MS; apply_ns *= 4) {
+        struct flood f;
+        begin(&f, /* is_shared */ true);
+        unsigned percent = idle_percent(&f, apply_ns);
+        CHECK(percent > 50 && percent < 70);
+    }
+}
+
+static uint64_t long_round_trip(void *user, uint64_t store)
+{
+    (void)user, (void)store;
+    return 20 * MS;
+}
+
+TEST(a_flood_does_not_rest_for_the_distance_of_its_voters)
 {
     struct flood f;
-    unsigned ms = 0, idle_ms = 0;
     begin(&f, /* is_shared */ true);
-    f.m->regions->shares.shared_until = UINT64_MAX;
-    for (; !f.puts[BLOBS - 1].done; ms++) {
-        run_for(f.c, MS);
-        idle_ms += f.m->regions->shares.windows.used == 0;
-    }
-    CHECK(idle_ms > ms / 2 && idle_ms < ms * 7 / 10);
-    end(&f);
-    CHECK_EQ(count_results(&f, ERR_OK), BLOBS);
+    f.m->regions->config.transport.round_trip_ns = long_round_trip;
+    f.m->distance_ns = 10 * MS;
+    CHECK(idle_percent(&f, MS / 2) < 40);
 }
 
 struct dump {
