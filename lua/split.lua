@@ -13,7 +13,8 @@ local split = {
   version = '1.0.0',
   kind = 'split',
   params = {
-    max_bytes = { type = 'number', default = 64 * 1024 * 1024, min = 1024, doc = 'a region above this size is split' },
+    max_bytes = { type = 'number', default = 64 * 1024 * 1024, min = 1024,
+      doc = 'a region above this size is split; unless it is set, a large cluster allows up to four times as much' },
     max_ops = { type = 'number', default = 20000, min = 1, doc = 'reads and writes per second that one region should serve' },
     settle_ms = { type = 'number', default = 60000, min = 0, doc = 'rates and bytes of a new region may be estimates for this long' },
     min_bytes = { type = 'number', default = 1024 * 1024, min = 0, doc = 'a region below this size is never split for its load' },

@@ -1,6 +1,7 @@
 -- Plans during failures: regions without a majority, a nearly full disk, a wrong clock, a change of the PD leader.
 local cluster = require 'spec.cluster'
 local repair = require 'repair'
+local split = require 'split'
 
 -- Returns a cluster of 100 regions, each on three of five stores. The first two stores are dead, so about a third of
 -- the regions have lost their majority.
@@ -65,6 +66,8 @@ describe('a plan while some regions have lost their majority', function()
 
   it('splits the others', function()
     local c = with_two_lost_stores()
+    split.params.max_bytes.value = 64 * 1024 * 1024 -- the default would grow with the number of regions
+    finally(function() split.params.max_bytes.value = nil end)
     for _, region in ipairs(c.regions) do region.bytes = 7e7 end -- all are above split.max_bytes
     c:run(300)
     assert.equal(0, count(c, function(region, quorum) return quorum and region.bytes > 64 * 1024 * 1024 end))

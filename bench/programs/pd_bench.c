@@ -257,7 +257,7 @@ static void put_region(const struct bench *b, size_t i, struct buf *out)
         .end_key = bytes_from(end_key, KEY_SIZE),
         .end_unbounded = i + 1 == b->regions,
         /* some regions are too large, some small, and some of store 1's busy */
-        .approx_bytes = (uint64_t)(i % 5000 == 7  ? 80
+        .approx_bytes = (uint64_t)(i % 5000 == 7  ? 320
                                    : i % 5000 < 2 ? 1
                                                   : 40)
                         << 20,

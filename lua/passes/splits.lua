@@ -6,9 +6,11 @@
 -- namespaces that keep delaying each other.
 -- merge.lua never removes a boundary between namespaces.
 --
--- Parameters: those of split.lua; a rule may set other limits for its scope. No state.
+-- Parameters: those of split.lua; a rule may set other limits for its scope, and lib/region_size.lua raises the default
+-- size in a large cluster. No state.
 
 local redis_groups = require 'lib.redis_groups'
+local region_size = require 'lib.region_size'
 local split = require 'split'
 
 local pass = { name = 'splits', params = split.params, version = 6 } -- as in lib/rules/hard.lua
@@ -72,11 +74,12 @@ end
 
 ---@param round kv.Round
 ---@param region kv.Region
-local function split_if_needed(round, region)
+---@param factor integer  region_size.factor()
+local function split_if_needed(round, region, factor)
   local rules = round.stores.rules
   if round.result:has(region) or region.straddles or rules:at(region).prefs.split == false then return end
-  local limits = round:limits(region)
-  local is_huge = region.bytes > REDIS_KEY_REGIONS * limits.max_bytes
+  local limits = region_size.limits(round, region, factor)
+  local is_huge = region.bytes > REDIS_KEY_REGIONS * round:limits(region).max_bytes
   local is_busy = region.reads_per_s + region.writes_per_s > limits.max_ops
   local rule_chooses = next(rules:at(region).prefs.split_key or {}) ~= nil
   local may_cut_group, is_one_group = is_huge or is_busy or rule_chooses, false
@@ -100,14 +103,15 @@ end
 ---@param round kv.Round
 ---@param range { from: string?, to: string? }
 ---@param limits { max_bytes: number?, max_keys: number?, max_ops: number? }
-local function split_range(round, range, limits)
+---@param factor integer  region_size.factor()
+local function split_range(round, range, limits, factor)
   for _, filter in ipairs { { larger = limits.max_bytes }, { more_keys = limits.max_keys }, { hot = limits.max_ops } } do
     filter.limit = next(filter) and REGIONS_PER_PROPOSAL * round.result.max or 0
     filter.start_key, filter.end_key, filter.moving, filter.quorum = range.from, range.to, false, true
     filter.sampled = true -- each plan starts from another region, so that those that cannot be split do not block the others
     for region in round.view:regions(filter) do
       if round:is_full() then return end
-      split_if_needed(round, region)
+      split_if_needed(round, region, factor)
     end
   end
 end
@@ -118,9 +122,10 @@ function pass.run(round, params)
   split_at_boundaries(round, 'rule', round.stores.rules:boundaries())
   split_at_boundaries(round, 'quota', (round.view.trace or {}).quota_boundaries or {}) -- from lib/quotas.lua
   split_between_namespaces(round)
-  split_range(round, {}, params)
+  local factor = region_size.factor(round.view)
+  split_range(round, {}, { max_bytes = params.max_bytes and factor * params.max_bytes, max_ops = params.max_ops }, factor)
   for _, rule in ipairs(round.stores.rules:list()) do
-    if rule.given.split then split_range(round, rule, rule.given.split --[[@as table]]) end
+    if rule.given.split then split_range(round, rule, rule.given.split --[[@as table]], factor) end
   end
 end
 

@@ -4,6 +4,7 @@
 -- only if something that has changed since the baseline explains it. The others were not brought about by this revision.
 
 local intent = require 'lib.guards.intent'
+local region_size = require 'lib.region_size'
 local repairs = require 'lib.rules.repairs'
 local split = require 'split'
 local values_of = require 'lib.values'
@@ -85,22 +86,26 @@ end
 
 ---@param region kv.Region
 ---@param params table  those of split.lua
+---@param size_factor integer  region_size.factor()
 ---@return kv.Unsplit?
-function inspection:unsplit(region, params)
+function inspection:unsplit(region, params, size_factor)
   local prefs, limiting = self.rules:at(region).prefs, self:if_changed(self:rule_with(region, 'split'))
   local function limit(name, factor)
     local is_accepted = prefs[name] and not limiting
     return is_accepted and prefs[name] or math.min(prefs[name] or params[name], factor * self.earlier[name])
   end
   local is_redis = region.namespace and self.view.namespaces[region.namespace].mode:find '^redis:'
+  local growth = prefs.max_bytes and 1 or size_factor
   local found = { region = tostring(region.id), bytes = region.bytes, age_ms = self:age_ms(region),
     ops_per_s = region.bytes >= params.min_bytes and region.reads_per_s + region.writes_per_s or 0,
-    max_bytes = limit('max_bytes', RAISED_BYTES_MAX) * (is_redis and REDIS_KEY_REGIONS or 1), max_ops = limit('max_ops', RAISED_OPS_MAX) }
+    max_bytes = limit('max_bytes', RAISED_BYTES_MAX) * (is_redis and REDIS_KEY_REGIONS or growth),
+    max_ops = limit('max_ops', RAISED_OPS_MAX) }
   if found.bytes <= found.max_bytes and found.ops_per_s <= found.max_ops or intent.covers(self.rules, region.start_key, 'splits') then
     return nil
   end
   local blocking = self:rule_with(region, 'split_key') or prefs.split == false and self:rule_with(region, 'split') or nil
-  local is_raised = found.bytes <= (prefs.max_bytes or params.max_bytes) and found.ops_per_s <= (prefs.max_ops or params.max_ops)
+  local is_raised = found.bytes <= growth * (prefs.max_bytes or params.max_bytes)
+    and found.ops_per_s <= (prefs.max_ops or params.max_ops)
   if blocking and not is_raised then
     found.rule, found.cause = blocking.checked.name, self:if_changed(blocking)
   elseif region.middle_key and region.keys > 1 then -- no policy could split the others
@@ -113,17 +118,19 @@ end
 ---@param has_held_splits boolean
 ---@return kv.Unsplit[]
 function inspection:all_unsplit(has_held_splits)
-  local params, found, seen = values_of(split.params), {}, {}
+  local params, size_factor, found, seen = values_of(split.params), region_size.factor(self.view), {}, {}
   local function search(range, max_bytes, max_ops)
     for _, filter in ipairs { { larger = max_bytes }, { hot = max_ops } } do
       filter.limit = next(filter) and EXAMINED_MAX or 0
       filter.start_key, filter.end_key, filter.quorum = range.from, range.to, true
       for region in self.view:regions(filter) do
-        if not seen[region.id] and #found < EXAMINED_MAX then found[#found + 1], seen[region.id] = self:unsplit(region, params), true end
+        if not seen[region.id] and #found < EXAMINED_MAX then
+          found[#found + 1], seen[region.id] = self:unsplit(region, params, size_factor), true
+        end
       end
     end
   end
-  search({}, math.min(params.max_bytes, RAISED_BYTES_MAX * self.earlier.max_bytes),
+  search({}, size_factor * math.min(params.max_bytes, RAISED_BYTES_MAX * self.earlier.max_bytes),
     math.min(params.max_ops, RAISED_OPS_MAX * self.earlier.max_ops))
   local left = RULES_MAX
   for _, rule in ipairs(self.rules:list()) do
