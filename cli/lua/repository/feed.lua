@@ -17,6 +17,7 @@ local WHOLE, LOST = 1, 3 -- ChangesPlanResponse.state
 ---@class repository.Miss  why a span was not fetched
 ---@field kind 'late'|'lost'|'large'|'failed'
 ---@field text string
+---@field silent_stores integer?  for 'lost': how many have not said what they have
 
 ---@param kind string
 ---@param format string
@@ -47,7 +48,10 @@ function feed.plan(span)
     }
   end
   local region = tostring(plan.region)
-  if plan.state == LOST then return miss('lost', 'no store has all changes of region %s any more', region) end
+  if plan.state == LOST then
+    local text = ('no store has all changes of region %s any more'):format(region)
+    return nil, { kind = 'lost', text = text, silent_stores = plan.silent_stores }
+  end
   if region == '0' then return miss('late', 'the stores of some keys do not answer') end
   return miss('late', 'region %s has no majority, or is being changed', region)
 end

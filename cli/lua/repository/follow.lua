@@ -408,32 +408,35 @@ local function fetch_span(f, present)
   f.uploads:advance(0)
 end
 
---- Returns true if a store may be down just for a while, and have changes on its disk.
+--- Returns true if a store may be down or out of reach just for a while, and have changes on its disk.
 ---@param f repository.Follower
+---@param silent integer  stores that have not answered the plan, although they may send heartbeats
 ---@return boolean
-local function may_store_return(f)
+local function may_store_return(f, silent)
   if posix.now() - f.lost_at >= RETURN_MS then return false end
   local stores = cli.ask 'store.list'
   for _, store in ipairs(stores or {}) do
     local has_data = store.state ~= 'removed' and store.state ~= 'gateway'
     if has_data and store.last_heartbeat_ms > SILENT_MS and store.last_heartbeat_ms < RETURN_MS then return true end
+    if has_data and store.last_heartbeat_ms >= RETURN_MS then silent = silent - 1 end
   end
-  return not stores
+  return not stores or silent > 0
 end
 
 --- Handles changes that no store has. The stores drop what another process has saved, so the chain may go on after its files.
 ---@param f repository.Follower
 ---@param present repository.Point
----@param why string
-local function handle_loss(f, present, why)
+---@param loss repository.Miss
+local function handle_loss(f, present, loss)
+  local answered_at = posix.now() -- the requests below may take long, and that time proves no loss
   if not f.lost_at then prove(f) end -- after a rollback, waiting is of no use
   if not f.chain then return end
   f.lost_at = f.lost_at or posix.now()
   local found = not f.uploads:are_stuck() and cli.quietly(function() return f.repo:refresh() and { file = last_own_file(f, present) } end)
   if found and found.file and found.file.to > f.fetched.stamp then return continue_after(f, found.file) end
-  if may_store_return(f) then f.missed_store_at = posix.now() end
-  local waited_ms = posix.now() - math.max(f.lost_at, f.missed_store_at or 0)
-  if (found or not f.report.knows_twin) and waited_ms >= LOST_MS then end_chain(f, why) end
+  if may_store_return(f, loss.silent_stores or 0) then f.missed_store_at = posix.now() end
+  local waited_ms = answered_at - math.max(f.lost_at, f.missed_store_at or 0)
+  if (found or not f.report.knows_twin) and waited_ms >= LOST_MS then end_chain(f, loss.text) end
 end
 
 --- Fetches all up to the present.
@@ -453,7 +456,7 @@ local function fetch(f)
       cli.sleep(SETTLE_MS)
     end
   end
-  if present and failure and failure.kind == 'lost' and f.chain then handle_loss(f, present, failure.text) end
+  if present and failure and failure.kind == 'lost' and f.chain then handle_loss(f, present, failure) end
   return failure and 'it waits: ' .. failure.text
 end
 

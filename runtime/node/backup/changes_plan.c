@@ -217,7 +217,9 @@ static void count_down(struct plan *p)
     if (p->to != 0)
         choose_parts(p, m);
     for (const struct asked_store *s = p->stores; s < p->stores + p->count; s++)
-        if (s->answer != NULL && s->answer->client_write > m->client_write)
+        if (s->answer == NULL)
+            m->silent_stores++;
+        else if (s->answer->client_write > m->client_write)
             m->client_write = s->answer->client_write;
     if (tell_time(p, m))
         node_answer(&p->call, ERR_OK, &m->base);
