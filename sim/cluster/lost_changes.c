@@ -36,7 +36,8 @@ void lost_changes_look(struct lost_changes *lost, struct node *node, const struc
         lost->until = u64_max(lost->until, region_hlc(node_regions(node)));
     if (sim_disk_fault_count(disk, SIM_FAULT_LIE) > 0)
         lost->until = UINT64_MAX;
-    lost->salvages = salvages;
+    lost->salvages = ends && lost->forgets_salvages ? 0 : salvages;
+    lost->forgets_salvages &= !ends;
     lost->look = ends ? (typeof(lost->look)){ 0 }
                       : (typeof(lost->look)){ true, storage_has_holes(store), stats.dropped_bytes };
 }

@@ -9,6 +9,7 @@ struct lost_changes {
     uint64_t until;        /* the stamp; 0: it has lost none */
     bool has_damaged_file; /* of its change log; whoever damages one sets this */
     unsigned salvages;     /* at the last look */
+    bool forgets_salvages; /* the file SALVAGED was removed, so the next start counts from 0 */
     struct {               /* the same, if the node has been looked at since its start */
         bool exists, had_holes;
         uint64_t dropped_bytes;

@@ -3,6 +3,7 @@
 
 #include "sim_storm/limits.h"
 #include "storage/damage.h"
+#include "lost_changes.h"
 
 #include <assert.h>
 
@@ -246,6 +247,7 @@ static bool begin_damage(struct nemesis *n, struct attack *a)
         return false;
     n->damaged = a->node;
     (void)!sim_cluster_remove_file(n->c, a->node, "/store/SALVAGED", NULL); /* it is no bad disk */
+    sim_cluster_lost_changes(n->c, a->node)->forgets_salvages = true;
     replicas_damage(n->c, a->node, &a->prng);
     return true;
 }
