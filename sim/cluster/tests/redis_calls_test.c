@@ -483,17 +483,19 @@ TEST(entry_of_a_stream_reaches_all_its_readers_over_regions)
 
 struct node_txn;
 struct txn_span;
+struct txn_reserver { /* as in the node's private reserve.h */
+    uint32_t ns;
+    uint64_t since;
+    bool is_client;
+};
 static unsigned tries_to_reserve;
 
-bool __real_txn_reserve(struct node_txn *t, uint32_t ns, const struct txn_span *span,
-                        uint64_t since);
-bool __wrap_txn_reserve(struct node_txn *t, uint32_t ns, const struct txn_span *span,
-                        uint64_t since);
-bool __wrap_txn_reserve(struct node_txn *t, uint32_t ns, const struct txn_span *span,
-                        uint64_t since)
+void __real_txn_reserve(struct node_txn *t, struct txn_reserver by, const struct txn_span *span);
+void __wrap_txn_reserve(struct node_txn *t, struct txn_reserver by, const struct txn_span *span);
+void __wrap_txn_reserve(struct node_txn *t, struct txn_reserver by, const struct txn_span *span)
 {
     tries_to_reserve++;
-    return __real_txn_reserve(t, ns, span, since);
+    __real_txn_reserve(t, by, span);
 }
 
 /* Each try looks at all reservations, and the end of one makes all that wait try again. */
