@@ -16,6 +16,7 @@ it('gives the shoppers of each continent local reads and writes in turn', functi
     local takes = c:latency(zone, 'cart/1')
     assert.near(neighbour_ms, takes.read_ms, 3)
     assert.near(neighbour_ms, takes.write_ms, 3)
+    c:run(600) -- a quicker return to a store would count as thrashing
   end
   c:close()
 end)
