@@ -49,6 +49,25 @@ end
 
 function KINDS.rollbacks(pair) go_back(pair.first, 'gets copies of its data directories back') end
 
+--- One follower holds changes that a rollback undoes, and cannot upload them. The other has missed them, and goes on first.
+---@param pair backup.Pair
+function faults.roll_back_between_followers(pair)
+  local world, followers, stalled = pair.world, {}, nil
+  world:wait(math.huge, function() return pair.first.disk.last_good.name end)
+  world:sleep(60000)
+  for _, p in ipairs(pair.running) do
+    if p.name == 'follow' and not p.code and p.storage == pair.storage then table.insert(followers, p) end
+  end
+  for _, p in ipairs(followers) do
+    function p.before_step() world:wait(math.huge, function() return stalled ~= p end) end
+  end
+  stalled, pair.storage.outage = followers[1], 'refused'
+  go_back(pair.first, 'gets copies of its data directories back')
+  stalled, pair.storage.outage = followers[2], nil
+  world:sleep(60000)
+  stalled = nil
+end
+
 --- Starts `backup run`, and returns when it has ended or `is_done` says so.
 ---@param pair backup.Pair
 ---@param before_step fun(step: string)?

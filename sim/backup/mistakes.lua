@@ -93,8 +93,8 @@ return {
     old = 'or f.report.status.repository == f.repo.place.name\n', new = '\n', seed = 21, stress = 'a loss after the first backup',
   },
   {
-    name = 'the receipt of a second process hides a rollback', module = 'repository.follow', shows_as = 'a new chain', seed = 19,
-    old = 'f.report.id.id, not has_kept_running)', new = 'f.report.id.id)',
+    name = 'the receipt of a second process hides a rollback', module = 'repository.follow', shows_as = 'a new chain', seed = 37,
+    old = 'f.report.id.id, not has_kept_running)', new = 'f.report.id.id)', stress = 'a rollback between two followers',
   },
   {
     name = 'a backup takes the last good one for forgotten', module = 'repository.run',

@@ -121,7 +121,7 @@ local function protect(world, first, repository, is_taken_over)
     local p = start(pair, 'run', first, { action = 'run', key = 'backup.key', ['new-cluster'] = is_taken_over and '' or nil })
     world:wait(math.huge, function() return p.code end)
   end
-  pair.has_twins = world:pick { false, false, true }
+  pair.has_twins = world:pick { false, false, true } or world.stress == 'a rollback between two followers'
   for _ = 1, pair.has_twins and 2 or 1 do
     serve(pair, 'follow', first, {
       action = 'follow', key = 'backup.key',
@@ -130,6 +130,7 @@ local function protect(world, first, repository, is_taken_over)
     })
   end
   if world.stress == 'a loss after the first backup' then world:spawn(lose_early, pair) end
+  if world.stress == 'a rollback between two followers' then faults.roll_back_between_followers(pair) end
   pair.views = { pair }
   if world:chance(0.2) then
     local spare = new_repository(world, 'spare-' .. first.name)
