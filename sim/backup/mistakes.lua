@@ -27,7 +27,7 @@ return {
   {
     name = 'the stores may drop changes that are not saved', module = 'repository.report',
     old = 'keep_after = self.keep_after or', new = 'keep_after = self.keep_after and self.keep_after + 2 ^ 36 or',
-    shows_as = 'although no limit was reached', seed = 8,
+    shows_as = 'although no limit was reached', seed = 10,
   },
   {
     name = 'a chain goes on without its receipt', module = 'repository.follow',
@@ -35,7 +35,7 @@ return {
   },
   {
     name = 'SIGTERM saves nothing', module = 'repository.follow',
-    old = 'cli.attempt(save_the_rest, f)', new = 'cli.OK', shows_as = 'after SIGTERM', seed = 3,
+    old = 'cli.attempt(save_the_rest, f)', new = 'cli.OK', shows_as = 'after SIGTERM', seed = 4,
   },
   {
     name = 'a switchover does not wait for pending writes', module = 'switchover',
@@ -98,7 +98,7 @@ return {
   },
   {
     name = 'a backup takes the last good one for forgotten', module = 'repository.run',
-    old = 'name and name < backup.name', new = 'name and name <= backup.name', shows_as = 'tells of a rollback', seed = 4,
+    old = 'name and name < backup.name', new = 'name and name <= backup.name', shows_as = 'tells of a rollback', seed = 6,
     stress = 'backups without receipts',
   },
   {
