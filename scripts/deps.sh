@@ -21,7 +21,7 @@ smoke=(lua-busted lua-filesystem python3 curl jq expect tzdata iproute2 procps u
 test=(
     "${smoke[@]}"
     clang-22 clang-tidy-22 libclang-rt-22-dev clang-format lld lua-check luarocks shellcheck
-    git openssl strace e2fsprogs mount zstd
+    ccache git openssl strace e2fsprogs mount zstd
     python3-pip python3-setuptools python3-wheel python3-gevent mypy flake8 # for the Python client
     protobuf-compiler libprotobuf-dev python3-protobuf golang-go golang-google-protobuf-dev # for the .proto files
     go-staticcheck # for the Go client
