@@ -5,10 +5,10 @@
 #
 #   smoke   release build: some tests of every layer (tests/smoke.txt), which is make test
 #   system  release build: all other tests with real processes, and the long ones of RocksDB, one for each core
-#   tsan    thread sanitizer: the tests of threads
 #   sim     release build: all other seeds and long tests of the simulators, and specs on simulated clusters
+#   tsan    thread sanitizer: the tests of threads
 #   dev     ASan and UBSan: unit tests, fuzz targets, checks of the source
-#   rest    system tsan sim dev: what make test-all adds to make test
+#   rest    system sim tsan dev: what make test-all adds to make test
 #   check   dev and the plain specs, without tests/slow.txt and the tests that no change can affect: make check.
 #           LAYER=storage builds and runs only the tests of that layer
 #   long    ASan and UBSan: the long tests and specs of sim; part of make test-deep
@@ -24,7 +24,7 @@ for name in "${@:-smoke}"; do
     case $name in
     smoke | tsan | sim | dev | check | long) lanes+=("$name") ;;
     system) lanes+=(alone system) ;;
-    rest) lanes+=(alone system tsan sim dev) ;;
+    rest) lanes+=(alone system sim tsan dev) ;;
     *) echo "test: unknown lane \"$name\" (smoke, system, tsan, sim, dev, rest, check, long)" >&2 && exit 2 ;;
     esac
 done
@@ -106,8 +106,8 @@ build() {
 
 # Tests often wait, most of all those with real processes. Meanwhile the builds and linters of later lanes run at the lowest
 # priority, in a session of their own (see tests/isolated.sh). They have no time limit there. Each lane then finishes
-# what is left, and counts any error.
-ahead=''
+# what is left, and counts any error. Simulations have their own time, so after those the lane `sim` runs beside `system`.
+ahead='' simulations=()
 work_ahead() { # PRESET...
     local preset
     { echo 19 >/proc/self/autogroup; } 2>/dev/null
@@ -120,11 +120,17 @@ work_ahead() { # PRESET...
     done
 }
 start_working_ahead() { # PRESET: that of the running tests, which is left alone
-    local presets=()
+    local presets=() work
     [[ $1 = tsan || ! ${lanes[*]} =~ tsan ]] || presets+=(tsan)
     [[ $1 = dev || ! ${lanes[*]} =~ dev ]] || presets+=(dev)
-    [ ${#presets[@]} -gt 0 ] || return 0
-    setsid chrt --idle 0 bash -o pipefail -c "jobs=$jobs; $(declare -f build work_ahead); work_ahead ${presets[*]}" &
+    work="jobs=$jobs; $(declare -f build work_ahead names run_ctest); work_ahead ${presets[*]}"
+    if [ ${#simulations[@]} -gt 0 ]; then
+        : >build/release/sim.out
+        work+="; run_ctest sim release $((jobs > 1 ? jobs - 1 : 1)) ${simulations[*]@Q} >>build/release/sim.out"
+    elif [ ${#presets[@]} -eq 0 ]; then
+        return 0
+    fi
+    setsid chrt --idle 0 bash -o pipefail -c "$work" &
     ahead=$!
 }
 stop_working_ahead() {
@@ -142,16 +148,22 @@ trap 'exit 130' INT TERM HUP
 # total FILE ATTRIBUTE: prints a total from ctest's JUnit report. ATTRIBUTE is tests, failures or skipped.
 total() { sed -n "/<testcase/q; s/.*\b$2=\"\([0-9]*\)\".*/\1/p" "$1"; }
 
-# run_tests LANE PRESET JOBS TEST...: adds the results to the summary.
-run_tests() {
-    local dir=$PWD/build/$2 status=0 fails=0 not_run
-    local report=$dir/$1.xml log=$dir/$1.log numbers
+# run_ctest LANE PRESET JOBS TEST...: leaves LANE.xml and LANE.log in the build. ctest keeps its files in a folder of the lane.
+run_ctest() {
+    local dir=$PWD/build/$2 numbers status=0
     numbers=$(names "$2" | grep -nxF "$(printf '%s\n' "${@:4}")" | cut -d : -f 1 | paste -sd ,)
-    rm -f "$report"
-    ctest --test-dir "$dir" --no-tests=error --output-on-failure --output-junit "$report" -j"$3" -I "0,0,0,$numbers" |
+    rm -f "$dir/$1.xml"
+    mkdir -p "$dir/lanes/$1" && echo "subdirs(\"$dir\")" >"$dir/lanes/$1/CTestTestfile.cmake"
+    ctest --test-dir "$dir/lanes/$1" --no-tests=error --output-on-failure --output-junit "$dir/$1.xml" -j"$3" -I "0,0,0,$numbers" |
         grep --line-buffered -v '^ *Start *[0-9]*: ' || status=1
+    cp "$dir/lanes/$1/Testing/Temporary/LastTest.log" "$dir/$1.log"
+    return $status
+}
+
+# add_results LANE PRESET STATUS: adds what run_ctest has left to the summary.
+add_results() {
+    local report=build/$2/$1.xml log=build/$2/$1.log status=$3 fails=0 not_run
     if [ -f "$report" ]; then
-        cp "$dir/Testing/Temporary/LastTest.log" "$log"
         fails=$(total "$report" failures) not_run=$(total "$report" skipped)
         passed=$((passed + $(total "$report" tests) - fails - not_run)) skipped=$((skipped + not_run))
         mapfile -t -O ${#skips[@]} skips < <(awk '/^[0-9]+\/[0-9]+ Test: / { test = $3 }
@@ -161,6 +173,22 @@ run_tests() {
     fi
     [[ $status = 0 || $fails != 0 ]] || fail "ctest could not run all tests of lane $1"
     failed=$((failed + fails))
+}
+
+run_tests() { # LANE PRESET JOBS TEST...
+    run_ctest "$@"
+    add_results "$1" "$2" $?
+}
+
+# Waits for the lane `sim` that runs beside `system`.
+await_simulations() {
+    local began=$SECONDS cpu_before=$cpu
+    printf '\n== lane sim, after %d s\n' $SECONDS
+    tail -n +1 -f -s 0.1 --pid="$ahead" build/release/sim.out
+    wait "$ahead"
+    add_results sim release $?
+    read_cpu
+    ahead='' simulations=() times+=("$(printf '%-6s %6d %6d %6d' sim 0 $((SECONDS - began)) $((cpu - cpu_before)))")
 }
 
 # checksum PATHSPEC...: of these files of the tree, the installed packages and the environment.
@@ -217,7 +245,7 @@ read_cpu() {
 
 # lane NAME PRESET JOBS [TARGET]: runs so many tests at a time, after building their programs and the target.
 lane() {
-    local began=$SECONDS built cpu_before tests programs
+    local began=$SECONDS built cpu_before tests programs beside=()
     read_cpu
     cpu_before=$cpu
     [ -n "$list" ] || printf '\n== lane %s, after %d s\n' "$1" $SECONDS
@@ -229,12 +257,13 @@ lane() {
     fi
     [ "$1" != smoke ] || check_smoke_list "${tests[@]}"
     [ -z "$list" ] || { printf '%s\n' "${tests[@]/#/$1 $2 }" && return; }
-    mapfile -t programs < <(programs_of "$2" "${tests[@]}")
+    [[ $1 != system || ${lanes[0]:-} != sim ]] || mapfile -t beside < <(tests_of sim)
+    mapfile -t programs < <(programs_of "$2" "${tests[@]}" "${beside[@]}")
     build "$2" "${@:4}" "${programs[@]}" || { fail "the build of lane $1 (build/$2/build.log)" && return; }
-    built=$SECONDS
+    built=$SECONDS simulations=("${beside[@]}")
     [ "$1" = alone ] || start_working_ahead "$2"
     if [ "$1" = check ]; then run_affected_tests "$3" "${tests[@]}"; else run_tests "$1" "$2" "$3" "${tests[@]}"; fi
-    stop_working_ahead
+    [ ${#simulations[@]} -gt 0 ] || stop_working_ahead
     read_cpu
     times+=("$(printf '%-6s %6d %6d %6d' "$1" $((built - began)) $((SECONDS - built)) $((cpu - cpu_before)))")
 }
@@ -250,7 +279,7 @@ for name in "${lanes[@]}"; do
     alone) lane alone release 1 node_tests ;;
     system) lane system release "$jobs" node_tests ;;
     tsan) lane tsan tsan 1 thread_tests ;;
-    sim) lane sim release $((jobs + 1)) node_tests ;;
+    sim) if [ ${#simulations[@]} -gt 0 ]; then await_simulations; else lane sim release $((jobs + 1)) node_tests; fi ;;
     dev) ASAN_OPTIONS=$short_stacks lane dev dev $((jobs + 1)) all ;;
     check) if [ -n "$layer" ]; then lane check dev $((jobs + 1)); else lane check dev $((jobs + 1)) all; fi ;;
     long) lane long dev "$jobs" all ;;

@@ -98,9 +98,15 @@ echo '(node|sim).quick' >tests/smoke.txt
 printf '#!/bin/sh\n' | tee scripts/lint.sh >tools/check_new_files.sh && chmod +x scripts/lint.sh tools/check_new_files.sh
 run 0 scripts/test.sh smoke rest
 out=$(sed -n 's/^== lane \(.*\),.*/\1/p; s/.*Test *#[0-9]*: \([a-z]*\.[a-z_]*\) .*/\1/p' <<<"$out" | xargs)
-says 'quick alone node.timed system node.quick_not tsan base.lock sim sim.long dev'
+says 'quick alone node.timed system node.quick_not sim sim.long tsan base.lock dev'
 run 0 scripts/test.sh --list
 is $'smoke release node.quick\nsmoke release sim.quick'
+
+case_of 'a simulation that fails beside the lane system fails the suite'
+sed -i 's/sim.long true/sim.long false/' more.cmake
+run 1 scripts/test.sh system sim
+says 'FAILED: sim.long'
+says '2 passed, 1 failed'
 
 case_of 'make test fails if the build lacks the tests of a line in its list'
 echo spec.busted >>tests/smoke.txt
