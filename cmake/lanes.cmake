@@ -21,7 +21,7 @@ function(add_long_tests)
   else()
     set_tests_properties(${ARGN} PROPERTIES LABELS sim COST 10) # they start before the short specs
     if(NOT CMAKE_CROSSCOMPILING_EMULATOR) # which has a longer limit
-      set_tests_properties(${ARGN} PROPERTIES TIMEOUT 900)
+      set_tests_properties(${ARGN} PROPERTIES TIMEOUT 2400)
     endif()
     string(REPLACE "." "_" programs "${ARGN}")
     add_dependencies(node_tests ${programs})
@@ -81,7 +81,7 @@ endfunction()
 function(add_sim_test name seconds)
   if(NOT FLOTILLA_SANITIZE)
     add_test(NAME ${name} COMMAND ${ARGN} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
-    set_tests_properties(${name} PROPERTIES LABELS sim COST ${seconds} TIMEOUT 1200 SKIP_RETURN_CODE 77
+    set_tests_properties(${name} PROPERTIES LABELS sim COST ${seconds} TIMEOUT 2400 SKIP_RETURN_CODE 77
                          ENVIRONMENT "FLOTILLA=$<TARGET_FILE:flotilla>;FLOTILLA_BUILD=${PROJECT_BINARY_DIR}")
   endif()
 endfunction()

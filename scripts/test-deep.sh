@@ -16,7 +16,7 @@ minutes=${1:-60}
 shift || true
 all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds old-seeds sim-compilers kill-rounds power-cuts copy-cuts node-faults shards bank-rounds queue-rounds
     redis-programs redis-backlog redis-seeds split-seeds redis-million continents
-    disk-seeds fsyncgate upgrades upgrade-kills released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
+    disk-seeds fsyncgate upgrades upgrade-kills released-tests released-specs rule-seeds why-cases previews flush-cuts fuzz-seconds fuzz-mutants reloads sanitized-seeds sanitized-specs)
 kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
     echo "usage: scripts/test-deep.sh MINUTES [KIND]..." >&2
@@ -142,6 +142,7 @@ while $has_work && [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind upgrades 1 tests/upgrade/package-upgrade.sh
     run_kind upgrades 1 tests/upgrade/answers.sh
     run_kind upgrade-kills 2 tests/upgrade/gate-upgrade-killed.sh 2
+    [ -n "${rounds[released-tests]:-}" ] || run_kind released-tests 1 tests/isolated.sh tests/upgrade/released_tests.sh
     [ -n "${rounds[released-specs]:-}" ] || run_kind released-specs 1 tests/upgrade/released_specs.sh all # its seeds are fixed
     run_kind rule-seeds 10 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/combinations_spec.lua
     run_kind why-cases 1000 env SEED="$seed" SEEDS=10 busted --run=sim spec/sim/why_random_spec.lua

@@ -11,6 +11,7 @@
 #   rest    system sim tsan dev: what make test-all adds to make test
 #   check   dev and the plain specs, without tests/slow.txt and the tests that no change can affect: make check.
 #           LAYER=storage builds and runs only the tests of that layer
+#   old     release build: the last release's copies of the tests that have changed; part of make test-deep
 #   long    ASan and UBSan: the long tests and specs of sim; part of make test-deep
 #
 # JOBS is the number of cores to use. Seeds are fixed and runs are limited by counts, not by time, so a commit always
@@ -22,10 +23,10 @@ unset LAYER MAKEFLAGS MAKEOVERRIDES # they are no inputs of tests
 [ "${1:-}" != --list ] || { list=yes && shift; }
 for name in "${@:-smoke}"; do
     case $name in
-    smoke | tsan | sim | dev | check | long) lanes+=("$name") ;;
+    smoke | tsan | sim | dev | check | old | long) lanes+=("$name") ;;
     system) lanes+=(alone system) ;;
     rest) lanes+=(alone system sim tsan dev) ;;
-    *) echo "test: unknown lane \"$name\" (smoke, system, tsan, sim, dev, rest, check, long)" >&2 && exit 2 ;;
+    *) echo "test: unknown lane \"$name\" (smoke, system, tsan, sim, dev, rest, check, old, long)" >&2 && exit 2 ;;
     esac
 done
 
@@ -53,10 +54,11 @@ tests_of() {
     case $1 in
     smoke) names release | only tests/smoke.txt ;;
     alone) names release -L alone ;;
-    system) names release -L 'node|system' -LE alone | without tests/smoke.txt ;;
+    system) names release -L 'node|system' -LE 'alone|old' | without tests/smoke.txt ;;
     sim) names release -L sim | without tests/smoke.txt ;;
     tsan) names tsan -L threads ;;
     dev) names dev -L 'unit|spec|tidy' -E '^spec.busted$' ;; # it uses no build, and the lane `smoke` has it
+    old) names release -L old ;;
     long) names dev -L long ;;
     check)
         if [ -n "$layer" ]; then names dev -L 'unit|spec' -R "^${layer}[.]"; else names dev -L 'unit|spec|tidy'; fi |
@@ -126,7 +128,7 @@ start_working_ahead() { # PRESET: that of the running tests, which is left alone
     work="jobs=$jobs; $(declare -f build work_ahead names run_ctest); work_ahead ${presets[*]}"
     if [ ${#simulations[@]} -gt 0 ]; then
         : >build/release/sim.out
-        work+="; run_ctest sim release $((jobs > 1 ? jobs - 1 : 1)) ${simulations[*]@Q} >>build/release/sim.out"
+        work+="; run_ctest sim release $jobs ${simulations[*]@Q} >>build/release/sim.out"
     elif [ ${#presets[@]} -eq 0 ]; then
         return 0
     fi
@@ -282,6 +284,7 @@ for name in "${lanes[@]}"; do
     sim) if [ ${#simulations[@]} -gt 0 ]; then await_simulations; else lane sim release $((jobs + 1)) node_tests; fi ;;
     dev) ASAN_OPTIONS=$short_stacks lane dev dev $((jobs + 1)) all ;;
     check) if [ -n "$layer" ]; then lane check dev $((jobs + 1)); else lane check dev $((jobs + 1)) all; fi ;;
+    old) lane old release 1 node_tests ;;
     long) lane long dev "$jobs" all ;;
     esac
 done

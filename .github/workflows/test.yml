@@ -1,4 +1,4 @@
-# The lanes of make test-all, one job each. Tests that need data of other projects are skipped (tests/README.md).
+# The lanes of make test-all and the lane old, one job each. Tests that need data of other projects are skipped (tests/README.md).
 name: test
 
 on:
@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        lane: [smoke, system, tsan, sim, dev]
+        lane: [smoke, system, tsan, sim, dev, old]
     steps:
       - name: Install git
         run: |

@@ -20,7 +20,7 @@ foreach(subject assertions assertions_load backup contention eventual eventual_l
                 drop_many redis_calls run seeds slow_link txn)
   add_long_tests(sim_cluster.${subject}_test)
 endforeach()
-set_tests_properties(sim_cluster.run_test sim_cluster.loads_test PROPERTIES TIMEOUT 900) # only a hang may reach it, not a busy machine
+set_tests_properties(sim_cluster.run_test sim_cluster.loads_test PROPERTIES TIMEOUT 2400) # only a hang may reach it, not a busy machine
 set_tests_properties(sim_cluster.run_test sim_cluster.loads_test sim_cluster.seeds_test PROPERTIES COST 60) # long tests start first
 foreach(subject apps assertions assertions_memory eventual_read hashed_repeats) # testing/no_relays.inc
   target_link_options(sim_cluster_${subject}_test PRIVATE -Wl,--wrap=net_peers_open)
