@@ -2,7 +2,9 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <string.h>
 
+#include "assert/assertion_row.h"
 #include "backup/change.h"
 #include "base/arena.h"
 #include "base/map.h"
@@ -150,17 +152,42 @@ static void put_as_restored(struct backup_row row, struct buf *to)
     buf_free(&stripped);
 }
 
+/* Returns true for an index row of an assertion that `rows` has with another stamp (assert/assertion_row.h). */
+static bool is_orphan(const struct backup_row *index_row, struct bytes rows)
+{
+    struct assertion_id id, its_id;
+    struct backup_row row;
+    struct bytes record;
+    uint64_t stamp, its_stamp;
+    uint32_t place;
+    if (index_row->ns != SIDE_NS_ASSERTIONS || index_row->kind != BACKUP_RAW ||
+        !(assertion_row_take_index_key(ASSERTION_BY_SUBJECT, index_row->key, &stamp, &id) ||
+          assertion_row_take_index_key(ASSERTION_BY_PREDICATE, index_row->key, &stamp, &id)))
+        return false;
+    while (backup_row_take(&rows, &row))
+        if (row.ns == SIDE_NS_ASSERTIONS && row.kind == BACKUP_VERSIONED &&
+            assertion_row_take_key(row.key, &place, &its_id) &&
+            memcmp(&id, &its_id, sizeof id) == 0)
+            return assertion_row_take_value(row.value, &its_stamp, &record) && its_stamp != stamp;
+    return false;
+}
+
 bool chain_compare(struct chain *c, uint64_t stamp, struct bytes rows, const char *what)
 {
-    struct buf original = { 0 }, wanted = { 0 };
+    struct buf original = { 0 }, allowed = { 0 }, wanted = { 0 };
     struct backup_row row;
     if (c->base.stamp == 0 || stamp < c->base.stamp || stamp > c->reach)
         return false;
     rows_at(c, &c->base, stamp, &original);
-    for (struct bytes in = buf_bytes(&original); backup_row_take(&in, &row);)
-        put_as_restored(row, &wanted);
-    check_same(c, rows, buf_bytes(&wanted), what);
+    for (struct bytes in = buf_bytes(&original); backup_row_take(&in, &row);) {
+        put_as_restored(row, &allowed);
+        if (!is_orphan(&row, buf_bytes(&original))) /* a restore may make the indexes anew */
+            put_as_restored(row, &wanted);
+    }
+    check_subset(c, rows, buf_bytes(&allowed), what, "has a wrong row");
+    check_subset(c, buf_bytes(&wanted), rows, what, "lacks a row");
     buf_free(&original);
+    buf_free(&allowed);
     buf_free(&wanted);
     return true;
 }
