@@ -14,8 +14,8 @@ local LETTERS = 'abcdef' -- with which keys begin
 local TYPES = { 'string', 'string', 'hash', 'list', 'list', 'set', 'set', 'zset', 'zset', 'stream', 'stream', 'stream' }
 local NEEDED = { SET = 2, HSET = 3, RPUSH = 2, LPUSH = 2, SADD = 3, ZADD = 3, XADD = 6, XGROUP = 2, XREADGROUP = 4, XACK = 1,
   XCLAIM = 1, DEL = 1, PEXPIRE = 2, HPEXPIRE = 2 }
-local REFUSALS = { '^TRYAGAIN', 'nothing was done', 'of the disk is free', 'has no room for this write', 'could not flush',
-  'only partly in force' }
+local REFUSALS = { '^TRYAGAIN', 'nothing was done', 'of the disk is free', 'has no room for this write',
+  'could not flush, and takes writes again', 'only partly in force' }
 local LONG = ('m'):rep(300) -- more than a row's key has of a member
 
 -- The body of the script and of the procedure. `words`: for each command the number of its words, and these.
